@@ -66,6 +66,7 @@ use crate::{
     forks::ForkSchedule,
     ids::{Epoch, Hash, Height, NodeId, ProcessId, VolumeId},
     membership::{MAX_DRAFT_BYTES, MAX_RECORD_BYTES, SignedRecord},
+    origin::Origin,
     owners::OwnerName,
     params::ParamsSchedule,
     versions::Versions,
@@ -533,6 +534,9 @@ pub struct StatusResponse {
     /// The fault model that validators enforce; absent unless the owners have a charter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
+    /// Height of the genesis block; absent if 0.
+    #[serde(default, skip_serializing_if = "Origin::is_zero")]
+    pub origin: Origin,
     /// Highest height reported.
     pub height: Height,
     /// Label of the leader.

@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use axolotl_common::{Height, registry_api::CatchUp};
+use axolotl_common::{Height, Origin, registry_api::CatchUp};
 use axolotl_engine::sync::SyncStatus;
 use axolotl_ledger::snapshot::Progress;
 
@@ -39,6 +39,7 @@ impl Pace {
         &self,
         now: Instant,
         sync: &SyncStatus,
+        origin: Origin,
         head: Height,
         oldest: Height,
     ) -> Option<CatchUp> {
@@ -52,7 +53,7 @@ impl Pace {
         }
         let (behind, missing) = (
             sync.target.0.saturating_sub(head.0),
-            oldest.0.saturating_sub(1),
+            oldest.0.saturating_sub(origin.first_block().0),
         );
         if sync.syncing && behind > 0 {
             return Some(CatchUp::Blocks {
@@ -61,9 +62,10 @@ impl Pace {
                 left_s: self.left_s(now, Step::Blocks, behind as f64),
             });
         }
-        if missing > 0 && head > Height(0) {
+        if missing > 0 && head > origin.height() {
             return Some(CatchUp::History {
                 oldest,
+                origin,
                 left_s: self.left_s(now, Step::History, missing as f64),
             });
         }
@@ -98,7 +100,10 @@ mod tests {
     #[test]
     fn the_time_left_follows_from_the_pace() {
         let (pace, start) = (Pace::default(), Instant::now());
-        let at = |seconds| start + Duration::from_secs(seconds);
+        let step = |seconds, sync: &SyncStatus, head, oldest| {
+            let now = start + Duration::from_secs(seconds);
+            pace.step(now, sync, Origin::ZERO, head, oldest)
+        };
         let copying = |share| SyncStatus {
             target: Height(5_000),
             syncing: true,
@@ -118,15 +123,9 @@ mod tests {
             })
         };
         let none = Height(1);
-        assert_eq!(
-            pace.step(at(0), &copying(0), Height(0), none),
-            state(0, None)
-        );
+        assert_eq!(step(0, &copying(0), Height(0), none), state(0, None));
         let quarter = copying(Progress::WHOLE / 4);
-        assert_eq!(
-            pace.step(at(10), &quarter, Height(0), none),
-            state(25, Some(30))
-        );
+        assert_eq!(step(10, &quarter, Height(0), none), state(25, Some(30)));
 
         let fetching = |target, syncing| SyncStatus {
             target: Height(target),
@@ -140,20 +139,24 @@ mod tests {
                 left_s,
             })
         };
-        let found = pace.step(at(11), &fetching(5_000, true), Height(4_000), Height(4_000));
+        let found = step(11, &fetching(5_000, true), Height(4_000), Height(4_000));
         assert_eq!(found, blocks(4_000, None));
-        let found = pace.step(at(13), &fetching(5_000, true), Height(4_500), Height(4_000));
+        let found = step(13, &fetching(5_000, true), Height(4_500), Height(4_000));
         assert_eq!(found, blocks(4_500, Some(2)));
 
         let history = |oldest, left_s| {
             let oldest = Height(oldest);
-            Some(CatchUp::History { oldest, left_s })
+            Some(CatchUp::History {
+                oldest,
+                origin: Origin::ZERO,
+                left_s,
+            })
         };
         let done = fetching(5_000, false);
-        let found = pace.step(at(20), &done, Height(5_000), Height(4_001));
+        let found = step(20, &done, Height(5_000), Height(4_001));
         assert_eq!(found, history(4_001, None));
-        let found = pace.step(at(30), &done, Height(5_000), Height(2_001));
+        let found = step(30, &done, Height(5_000), Height(2_001));
         assert_eq!(found, history(2_001, Some(10)));
-        assert_eq!(pace.step(at(40), &done, Height(5_000), none), None);
+        assert_eq!(step(40, &done, Height(5_000), none), None);
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{
 use anyhow::Context;
 use axolotl_chain::MIN_BLOCKS;
 use axolotl_common::{
-    Height, PublicKey,
+    Height, Origin, PublicKey,
     registry_api::{DataBudget, HistoryReport},
 };
 use axolotl_storage::DataDir;
@@ -119,7 +119,7 @@ impl History {
     }
 
     /// Returns the lowest block that the node is to hold. Under a budget it backfills only while there is room.
-    pub(crate) fn floor(&self, head: Height) -> Height {
+    pub(crate) fn floor(&self, origin: Origin, head: Height) -> Height {
         let keep = match self.retention() {
             Retention::Blocks(keep) => keep.max(MIN_BLOCKS),
             Retention::Bytes(_) if self.budget().is_some_and(|budget| budget.is_tight()) => {
@@ -127,7 +127,7 @@ impl History {
             }
             Retention::Bytes(_) | Retention::All => u64::MAX,
         };
-        Height(head.0.saturating_sub(keep).max(1))
+        Height(head.0.saturating_sub(keep)).max(origin.first_block())
     }
 
     /// Returns the report for a heartbeat. The oldest block must be read afterwards: pruning that preceded the promise is

@@ -97,7 +97,7 @@ impl Gauges {
             ),
             (
                 "axolotl_oldest_block",
-                "Lowest block from which this node has every block; 1 when none is missing",
+                "Lowest block from which this node has every block; the one above the genesis when none is missing",
                 &self.oldest_block,
             ),
             (

@@ -129,6 +129,7 @@ impl Node {
                 .collect(),
             proposal_faults,
             misbehaving: engine.misbehaving.into_iter().collect(),
+            origin: self.chain.origin(),
             oldest_block: self.chain.oldest_block(),
             oldest_state: self.chain.oldest_state(),
             damaged_blocks,
@@ -231,7 +232,8 @@ impl Node {
 
     /// Returns the lowest block that the node is to hold.
     pub(crate) fn floor(&self) -> Height {
-        self.history.floor(self.chain.head().height())
+        self.history
+            .floor(self.chain.origin(), self.chain.head().height())
     }
 
     /// Returns whether blocks that the node is to hold are missing below its oldest one. What it has dropped it does not lack.
@@ -242,11 +244,12 @@ impl Node {
     /// Returns what the node fetches from its peers, if it is behind or lacks older blocks.
     pub(crate) fn catching_up(&self) -> Option<CatchUp> {
         let (sync, head) = (*self.sync.status().borrow(), self.chain.head().height());
+        let origin = self.chain.origin();
         let oldest = match self.lacks_history() {
             true => self.chain.oldest_block(),
-            false => Height(1),
+            false => origin.first_block(),
         };
-        self.pace.step(Instant::now(), &sync, head, oldest)
+        self.pace.step(Instant::now(), &sync, origin, head, oldest)
     }
 
     /// Returns what a scrape of the metrics reads.

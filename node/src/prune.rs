@@ -76,7 +76,13 @@ impl Pruner {
         self.measure().await?;
         let history = &self.node.history;
         let excess = history.budget().map_or(0, |budget| budget.excess());
-        let permitted = prunable_below(history.is_full_copy(), below, copies, &self.peers());
+        let permitted = prunable_below(
+            self.node.chain.origin(),
+            history.is_full_copy(),
+            below,
+            copies,
+            &self.peers(),
+        );
         let (1.., Some(permitted), Some(needed)) = (excess, permitted, self.needed()) else {
             tracing::debug!(excess, ?permitted, "not pruning now");
             return Ok(());

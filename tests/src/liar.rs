@@ -210,7 +210,7 @@ impl Liar {
             let builder = parent.builder();
             let builder = Some(&builder).filter(|_| height > 0);
             let next = Height(height + 1);
-            let terms = Terms::from(self.spec.genesis.axolotl());
+            let terms = Terms::from(&self.spec.genesis);
             let successor = successor_of(&parent.header);
             let order = proposer_order(next, &self.set, builder, successor, None, terms);
             if order.first() == Some(&self.key.public())

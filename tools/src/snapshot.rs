@@ -4,6 +4,7 @@
 
 pub(crate) mod disk;
 mod dump;
+pub(crate) mod outline;
 pub(crate) mod restart;
 pub(crate) mod volume;
 
@@ -354,7 +355,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
             if progress.older_blocks > 0 && !with_blocks {
                 with_blocks = true;
                 bar.reset();
-                bar.set_length(progress.height.0);
+                bar.set_length(chain.origin().blocks_up_to(progress.height));
             }
             match with_blocks {
                 true => bar.set_position(progress.older_blocks),

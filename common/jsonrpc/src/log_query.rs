@@ -15,6 +15,24 @@ const MAX_ADDRESSES: usize = 1_000;
 const MAX_TOPICS: usize = 4;
 /// Most alternatives at one position (geth's bound).
 const MAX_ALTERNATIVES: usize = 1_000;
+/// graph-node and Ponder retry with fewer blocks when an error has this phrase.
+pub const NARROW: &str = "block range too large";
+
+/// Returns the error for a range with more than `max_logs` logs.
+pub fn too_many_logs(max_logs: usize) -> RpcError {
+    RpcError::limit(format!(
+        "query returned more than {max_logs} results; {NARROW} (RPC_MAX_LOGS)"
+    ))
+}
+
+/// Returns the error for a range whose answer exceeds `max_bytes`. FireFly's listeners halve their page on
+/// `Response size is larger than.*limit`.
+pub fn too_many_bytes(max_bytes: usize) -> RpcError {
+    let mib = max_bytes >> 20;
+    RpcError::limit(format!(
+        "Response size is larger than the {mib} MiB limit; {NARROW} (RPC_MAX_ANSWER_MIB)"
+    ))
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]

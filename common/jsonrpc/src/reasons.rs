@@ -1,4 +1,4 @@
-//! Values of `error.data.reason` that the gateway acts on.
+//! Values of `error.data.reason` that the gateway acts on or sends.
 
 /// The node lacks a block or its receipts, or may lack the block of an unknown hash: it pruned them, or still backfills.
 pub const BLOCK_NOT_HELD: &str = "block_not_held";
@@ -12,3 +12,5 @@ pub const ALREADY_KNOWN: &str = "already_known";
 pub const JOURNAL: &str = "journal";
 /// The transaction does not execute in time on this node.
 pub const SET_ASIDE: &str = "set_aside";
+/// The gateway cannot get blocks below the origin from the old chain's node.
+pub const HISTORY_UNAVAILABLE: &str = "history_unavailable";

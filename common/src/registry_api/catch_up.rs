@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ids::Height;
+use crate::{ids::Height, origin::Origin};
 
 /// What a node fetches from its peers, in the order of the steps. Times left are estimates in seconds, from the pace so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -33,6 +33,9 @@ pub enum CatchUp {
     History {
         /// Lowest block that it holds.
         oldest: Height,
+        /// Height of the genesis block; absent if 0.
+        #[serde(default, skip_serializing_if = "Origin::is_zero")]
+        origin: Origin,
         /// Time left.
         left_s: Option<u64>,
     },
@@ -57,11 +60,15 @@ impl fmt::Display for CatchUp {
                 write!(f, "syncing blocks: at {height} of {target}")?;
                 left_s
             }
-            Self::History { oldest, left_s } => {
+            Self::History {
+                oldest,
+                origin,
+                left_s,
+            } => {
                 write!(
                     f,
                     "backfilling older blocks: {} left",
-                    oldest.0.saturating_sub(1)
+                    origin.blocks_up_to(*oldest).saturating_sub(1)
                 )?;
                 left_s
             }

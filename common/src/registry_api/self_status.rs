@@ -8,6 +8,7 @@ use crate::{
     crypto::PublicKey,
     forks::ForkSchedule,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, Round, VolumeId},
+    origin::Origin,
     versions::Versions,
 };
 
@@ -72,6 +73,9 @@ pub struct NodeSelfStatus {
     /// Proposals that this process could not vote for, by validator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proposal_faults: Vec<ProposalFaultReport>,
+    /// Height of the genesis block; omitted when 0.
+    #[serde(default, skip_serializing_if = "Origin::is_zero")]
+    pub origin: Origin,
     /// Lowest height from which on this node holds every block.
     #[serde(default)]
     pub oldest_block: Height,

@@ -60,8 +60,8 @@ impl Ancestry {
     pub(super) fn new(spec: Arc<ChainSpec>, follower: &Follower) -> Self {
         let first = ValidatorSet::clone(&follower.tip().head.validators);
         Self {
+            sets: vec![(spec.origin().first_block(), first)],
             spec,
-            sets: vec![(Height(1), first)],
             known: Vec::new(),
         }
     }
@@ -204,7 +204,8 @@ impl Backfill {
     pub fn take_own(&mut self, floor: Height) -> Result<bool, StorageError> {
         let inner = &self.chain.inner;
         let (mut own, mut bytes, mut lowest) = (Vec::new(), 0, self.oldest);
-        while lowest.0.0 > floor.0.max(1) && own.len() < OWN_BLOCKS && bytes < OWN_BYTES {
+        let floor = floor.max(self.chain.origin().first_block());
+        while lowest.0 > floor && own.len() < OWN_BLOCKS && bytes < OWN_BYTES {
             let height = Height(lowest.0.0 - 1);
             let stored = match inner.stored(height) {
                 Ok(Some(stored)) if stored.hash == lowest.1 && !stored.receipts_lost => stored,
@@ -245,7 +246,8 @@ impl Backfill {
         if self.chain.oldest_block() != self.oldest.0 {
             return None;
         }
-        let (last, floor) = (self.oldest.0.0.checked_sub(1)?, floor.0.max(1));
+        let last = self.oldest.0.0.checked_sub(1)?;
+        let Height(floor) = floor.max(self.chain.origin().first_block());
         let lowest = floor.max(last.saturating_sub(most - 1));
         let is_own = |height: &u64| {
             let read = self.chain.inner.blocks.read(Height(*height));

@@ -50,9 +50,9 @@ pub enum DumpError {
     /// The node has not finished state sync.
     #[error("this node has no state yet; start it and wait until it has caught up")]
     NoState,
-    /// The genesis document has other accounts than block 0.
+    /// The genesis document has other accounts than the genesis block.
     #[error(
-        "the accounts in {} do not match block 0; use the genesis document of this chain",
+        "the accounts in {} do not match the genesis block; use the genesis document of this chain",
         path.display()
     )]
     OtherGenesis {
@@ -141,19 +141,25 @@ impl Chain {
         report: &mut dyn FnMut(DumpProgress),
     ) -> Result<DumpContents, DumpError> {
         let oldest = self.oldest_block();
-        if oldest > Height(1) {
+        if !self.origin().holds_all(oldest) {
             return Err(DumpError::Pruned { oldest });
         }
         if self.lacks_state() {
             return Err(DumpError::NoState);
         }
         let head = self.head();
-        let (height, root) = (head.header.number, head.header.state_root);
+        let height = head.header.number;
         let preimages = replay::preimages(&self.inner, height, genesis, scratch, report)?;
         let total = self.inner.layers.base().leaves();
         let state = self.inner.state_at(height);
-        lines::write(&state, root, preimages.sorted()?, out, &mut |done| {
-            report(DumpProgress::Writing { done, total });
-        })
+        lines::write(
+            &state,
+            &head.header,
+            preimages.sorted()?,
+            out,
+            &mut |done| {
+                report(DumpProgress::Writing { done, total });
+            },
+        )
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    BlockProof, EpochRecord, Height, SignedRecord, ValidatorSet,
+    BlockProof, EpochRecord, SignedRecord, ValidatorSet,
     recovery::{Sets, adopting_set, with_set},
 };
 use axolotl_ledger::{Block, ChainSpec, DueRecord, Governance, block::builder_of};
@@ -213,7 +213,6 @@ impl Tip {
             .next()
             .ok_or_else(|| StorageError::fatal(FatalFault::NoValidators))?;
         let previous = newest.next().filter(|_| checkpoint.begins);
-        let height = Height(checkpoint.height());
         let head = Head {
             header: checkpoint.header.clone(),
             hash: checkpoint.hash,
@@ -221,10 +220,8 @@ impl Tip {
             validators: Arc::new(validators.clone()),
             previous_validators: previous.cloned().map(Arc::new),
             due: checkpoint.due.clone().map(Arc::new),
-            last_builder: match height {
-                Height(0) => None,
-                _ => builder_of(&checkpoint.header),
-            },
+            last_builder: builder_of(&checkpoint.header)
+                .filter(|_| checkpoint.hash != checkpoint.genesis),
             generation: checkpoint.generation,
         };
         Ok(Self {

@@ -67,10 +67,7 @@ pub struct BlockFeed {
 impl BlockFeed {
     /// Starts at the block nearest to `from` that the chain has.
     pub fn new(chain: Chain, from: Height) -> Self {
-        let next = from
-            .min(chain.head().height())
-            .max(chain.oldest_block())
-            .max(Height(1));
+        let next = from.min(chain.head().height()).max(chain.oldest_block());
         Self {
             chain,
             opening: None,

@@ -41,7 +41,7 @@ pub struct Position {
 /// The blocks that a disk or snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Lowest height from which on it has every block; 1 for the whole chain.
+    /// Lowest height from which on it has every block.
     pub oldest_block: Height,
     /// Where they end.
     pub position: Position,
@@ -141,7 +141,7 @@ impl Chain {
                     .ok_or(ReplayError::Missing(height))?,
             )?;
         }
-        if head > Height(0) {
+        if head > self.origin().height() {
             history.0.end_at(
                 &self
                     .inner
@@ -150,7 +150,7 @@ impl Chain {
             )?;
         }
         Ok(Holdings {
-            oldest_block: self.oldest_block().max(Height(1)),
+            oldest_block: self.oldest_block(),
             position: history.position(),
         })
     }

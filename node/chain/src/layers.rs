@@ -171,7 +171,7 @@ impl Layers {
         if inner.base().height() != base.height() {
             return;
         }
-        let stored = match base.height() {
+        let stored = match inner.base().leaves() {
             // The cache holds the empty state.
             0 => CachedBase::new(base, self.cache_bytes),
             _ => inner.stored.with_base(base),

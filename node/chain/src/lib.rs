@@ -79,7 +79,9 @@ use std::{
 };
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{ChainParams, CommitCertificate, Epoch, ForkSchedule, Height, ParamsSchedule};
+use axolotl_common::{
+    ChainParams, CommitCertificate, Epoch, ForkSchedule, Height, Origin, ParamsSchedule,
+};
 use axolotl_ledger::permissions::administrators_are_replaceable;
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, StateError,
@@ -224,6 +226,11 @@ impl Chain {
     /// Returns the parameters of the chain, which all its nodes share.
     pub fn spec(&self) -> &Arc<ChainSpec> {
         &self.inner.spec
+    }
+
+    /// Returns the height of the genesis block.
+    pub fn origin(&self) -> Origin {
+        self.inner.spec.origin()
     }
 
     /// The last block that is durable and visible.
@@ -387,9 +394,9 @@ impl Chain {
         Height(self.inner.layers.oldest())
     }
 
-    /// Height of the state that this node began with: above 0 after state sync or a restore.
+    /// Height of the state that this node began with: above the origin after state sync or a restore.
     pub fn first_state(&self) -> Height {
-        Height(self.inner.layers.base().first_state())
+        Height(self.inner.layers.base().first_state()).max(self.origin().height())
     }
 
     /// A block at or below the head; `None` above it, and for a block that was dropped.
@@ -397,7 +404,7 @@ impl Chain {
     /// # Errors
     /// [`StorageError::Damaged`] when its record is.
     pub fn block(&self, height: Height) -> Result<Option<Arc<StoredBlock>>, StorageError> {
-        if height == Height(0) {
+        if height == self.origin().height() {
             return Ok(Some(Arc::clone(&self.inner.genesis)));
         }
         if height > self.head().height() {
@@ -429,7 +436,7 @@ impl Chain {
     /// When the store fails.
     pub fn height_of(&self, hash: &B256) -> Result<Option<Height>, StorageError> {
         if *hash == self.inner.genesis.hash {
-            return Ok(Some(Height(0)));
+            return Ok(Some(self.origin().height()));
         }
         let height = self.inner.layers.block(hash)?.map(Height);
         Ok(height.filter(|height| *height <= self.head().height()))
@@ -546,7 +553,7 @@ impl Chain {
         let head = self.head().height();
         let last = head.max(self.inner.logged.0);
         let (mut blocks, mut bytes): (Vec<RawBlock>, _) = (Vec::new(), 0);
-        let mut height = from.max(Height(1));
+        let mut height = from.max(self.origin().first_block());
         while height <= last && blocks.len() < max_count {
             let raw = self.inner.raw_block(height);
             if height > head && raw.is_err() {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_common::{BlockProof, Hash, Height};
+use axolotl_common::{BlockProof, Hash, Height, Origin};
 use axolotl_ledger::{
     Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Unlimited, failures,
     state::stored_root,
@@ -132,6 +132,7 @@ fn try_open(
     progress: &mut dyn FnMut(Replay),
 ) -> Result<Inner, Failure> {
     let store = StateStore::open(path, options.store_cache_bytes, options.state_history)?
+        .with_origin(spec.origin())
         .with_addresses(options.address_index)?;
     let damage = store.found_damage();
     let opened = open_over(store, dir, spec, genesis, options, progress);
@@ -172,6 +173,7 @@ fn open_over(
     let (blocks, report) = BlockLog::open(
         &dir.join("blocks"),
         log_options,
+        spec.origin(),
         height,
         checkpoint.log_position,
     )
@@ -183,7 +185,7 @@ fn open_over(
         return Err(Failure::Rebuild(Unusable::Ahead(height)));
     }
 
-    let lacks_state = is_new && awaits_state(genesis, &options, &blocks);
+    let lacks_state = is_new && awaits_state(genesis, &options, spec.origin(), &blocks);
     let base = if is_new && !lacks_state {
         // While a view is held, the file cannot reuse the pages that it shows.
         drop(base);
@@ -260,12 +262,18 @@ fn log_findings(report: &BlockLogReport) {
 }
 
 /// Whether a chain without a state waits for that of a peer.
-fn awaits_state(genesis: &GenesisState, options: &StorageOptions, blocks: &BlockLog) -> bool {
+fn awaits_state(
+    genesis: &GenesisState,
+    options: &StorageOptions,
+    origin: Origin,
+    blocks: &BlockLog,
+) -> bool {
     let has_accounts = match genesis {
         GenesisState::Diff(_) => true,
         GenesisState::File(path) => path.exists(),
     };
-    let takes_long = |from: u64| blocks.top().0 >= from || blocks.oldest() > Height(1);
+    let takes_long =
+        |from: u64| origin.blocks_up_to(blocks.top()) >= from || !origin.holds_all(blocks.oldest());
     !has_accounts || options.awaits_state_from.is_some_and(takes_long)
 }
 
@@ -288,7 +296,8 @@ fn write_genesis(
             }
         }
     }
-    pending.index(spec.genesis_hash_block(), 0, &[], &BTreeSet::new());
+    let Height(height) = spec.origin().height();
+    pending.index(spec.genesis_hash_block(), height, &[], &BTreeSet::new());
     store.commit(&pending, &Tip::genesis(spec).checkpoint(spec, 0))?;
     Ok(store.base()?.1)
 }

@@ -30,7 +30,7 @@ impl Chain {
     /// # Errors
     /// [`StorageError::Damaged`] when its record is.
     pub fn block_reader(&self, height: Height) -> Result<Option<BlockReader>, StorageError> {
-        if height == Height(0) || height > self.head().height() {
+        if height == self.origin().height() || height > self.head().height() {
             return Ok(self.block(height)?.map(BlockReader::from));
         }
         match self.cached_block(height) {

@@ -90,7 +90,7 @@ impl Scrub {
     pub fn new(chain: Chain) -> Self {
         let spec = chain.spec();
         Self {
-            next: Height(1),
+            next: spec.origin().first_block(),
             validators: set_of(spec, &spec.genesis.epoch()),
             no_requests: requests_hash(&[]),
             chain,

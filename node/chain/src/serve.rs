@@ -194,7 +194,7 @@ impl Chain {
         match request {
             SnapshotRequest::Head(wanted) => {
                 let newest = self.inner.layers.base();
-                if newest.height() == 0 {
+                if newest.height() == self.origin().height().0 {
                     // The node asks again, and must not wait for the first periodic checkpoint.
                     self.request_checkpoint(self.head().height())?;
                     return Ok(None);

@@ -42,7 +42,7 @@ pub struct StorageOptions {
     pub state_history: StateHistory,
     /// Whether transactions are found by the addresses that take part in them; `None`: as before.
     pub address_index: Option<bool>,
-    /// A chain without a state takes over that of a peer, instead of executing all its blocks, if its log reaches this height
+    /// A chain without a state takes over that of a peer, instead of executing all its blocks, if its log has this many blocks
     /// or lacks its first blocks ([`Chain::lacks_state`](super::Chain::lacks_state)); `None`: it executes them.
     pub awaits_state_from: Option<u64>,
     /// Bytes of a segment of the block log: old blocks are dropped in whole segments.

@@ -10,24 +10,29 @@
 //! the lead to each other and back for ever. A name that no validator has changes nothing. All that counts is in the
 //! last header and the validators of the height, so a copied state, a checkpoint and a recovered chain give the same order.
 
-use axolotl_common::{Height, KeyPrefix, PublicKey, ValidatorSet, genesis::AxolotlGenesis};
+use axolotl_common::{
+    Height, KeyPrefix, Origin, PublicKey, ValidatorSet, genesis::GenesisDocument,
+};
 
 use crate::mutant;
 
 /// How long a validator leads; parameters of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
+    /// Where the first term begins.
+    pub origin: Origin,
     /// Number of blocks after which the next validator leads.
     pub blocks: u64,
     /// Number of blocks of a term after which a leader may name its successor; `None`: never.
     pub min_blocks: Option<u64>,
 }
 
-impl From<&AxolotlGenesis> for Terms {
-    fn from(genesis: &AxolotlGenesis) -> Self {
+impl From<&GenesisDocument> for Terms {
+    fn from(genesis: &GenesisDocument) -> Self {
         Self {
-            blocks: genesis.leader_term_blocks,
-            min_blocks: genesis.min_term_blocks,
+            origin: genesis.origin(),
+            blocks: genesis.axolotl().leader_term_blocks,
+            min_blocks: genesis.axolotl().min_term_blocks,
         }
     }
 }
@@ -36,7 +41,8 @@ impl Terms {
     /// Returns the number of the term of a height, and how many of its heights are below this one.
     fn place(self, height: Height) -> (u64, u64) {
         let blocks = self.blocks.max(1);
-        (height.0 / blocks, height.0 % blocks)
+        let passed = self.origin.blocks_up_to(height);
+        (passed / blocks, passed % blocks)
     }
 
     /// Returns whether the block below this height may name the leader of this height.
@@ -167,6 +173,7 @@ mod tests {
                 Some(key(members[0]).public().prefix()),
                 previous.as_ref(),
                 Terms {
+                    origin: Origin::ZERO,
                     blocks: *term,
                     min_blocks: None,
                 },
@@ -177,8 +184,26 @@ mod tests {
     }
 
     #[test]
+    fn terms_count_from_the_origin() {
+        let (validators, builder) = (set(0, &[1, 2, 3, 4]), key(1).public());
+        for start in [7, (5 << 32) + 3] {
+            let terms = Terms {
+                origin: Origin::at(Height(start)),
+                blocks: 10,
+                min_blocks: Some(3),
+            };
+            for (blocks, leader) in [(3, 1), (7, 1), (10, 2), (20, 3)] {
+                let height = Height(start + blocks);
+                let order = proposer_order(height, &validators, Some(&builder), None, None, terms);
+                assert_eq!(order[0], key(leader).public(), "{height}");
+            }
+        }
+    }
+
+    #[test]
     fn a_leader_names_its_successor_once_the_term_is_old_enough() {
         let terms = Terms {
+            origin: Origin::ZERO,
             blocks: 10,
             min_blocks: Some(3),
         };

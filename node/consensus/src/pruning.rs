@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use axolotl_common::{Height, PublicKey};
+use axolotl_common::{Height, Origin, PublicKey};
 
 use crate::mutant;
 
@@ -15,6 +15,7 @@ const MIN_COPIES: usize = 2;
 /// Returns the height below which a permit allows pruning now, or `None` if it allows none. `peers` has the heights that each
 /// connected peer holds.
 pub fn prunable_below(
+    origin: Origin,
     is_full_copy: bool,
     below: Height,
     copies: &[PublicKey],
@@ -28,7 +29,7 @@ pub fn prunable_below(
     }
     let complete = peers
         .iter()
-        .filter(|(key, held)| copies.contains(key) && *held.start() <= Height(1));
+        .filter(|(key, held)| copies.contains(key) && origin.holds_all(*held.start()));
     let heads: Vec<Height> = complete.map(|(_, held)| *held.end()).collect();
     (heads.len() >= copies.len().max(MIN_COPIES)).then(|| heads.into_iter().fold(below, Ord::min))
 }

@@ -114,7 +114,7 @@ fn nothing_goes_wrong_when_nothing_goes_wrong() {
                     outcome.late_rounds, 0,
                     "n = {n}: a round failed for no reason"
                 );
-                assert!(outcome.height.0 >= 10, "n = {n}: only {}", outcome.height);
+                assert!(outcome.blocks >= 10, "n = {n}: only {}", outcome.blocks);
             }
             Err((violation, trace)) => panic!("n = {n}: {violation:?}\n{trace}"),
         }
@@ -240,7 +240,7 @@ fn each_zone_leads_in_turn_and_the_best_one_most_of_the_time() {
             Err((violation, _)) => panic!("seed {seed}: {violation:?}"),
         };
         let cycles = &outcome.cycles;
-        assert!(cycles.len() >= 3, "seed {seed}: only {}", outcome.height);
+        assert!(cycles.len() >= 3, "seed {seed}: only {}", outcome.blocks);
         // In the first cycle nobody knows how well the later ones lead.
         for built in &cycles[1..] {
             let all: u64 = built.values().sum();
@@ -320,7 +320,7 @@ fn a_far_validator_is_never_taken_for_silent() {
         ] {
             let far = n - 1;
             let outcome = twenty_seconds(seed, n, Fault::Far(far, one_way), transaction_every);
-            assert!(outcome.height.0 > 5, "{}", outcome.height);
+            assert!(outcome.blocks > 5, "{}", outcome.blocks);
             for ((node, other), longest) in &outcome.missing {
                 assert!(
                     *longest < SILENT / 2,

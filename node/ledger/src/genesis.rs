@@ -1,7 +1,8 @@
-//! Block 0: geth's genesis JSON read into a header and a state.
+//! The genesis block: geth's genesis JSON read into a header and a state.
 //!
 //! Of geth's fields, `alloc`, `gasLimit`, `timestamp`, `baseFeePerGas`, `coinbase`, `mixHash` and
-//! `nonce` count. `extraData` is replaced by the hash of the document, so that the hash of block 0
+//! `nonce` count, and `number` with `parentHash` for a chain that continues another one ([`Origin`]).
+//! `extraData` is replaced by the hash of the document, so that the hash of block 0
 //! commits to the validators as well. `config` holds the fork schedule ([`crate::rules`]); `difficulty`
 //! means nothing since the merge.
 //!
@@ -85,6 +86,14 @@ pub enum FieldFault {
     /// The field has no meaning in block 0.
     #[error("must be zero or left out")]
     NotZero,
+    /// A chain that begins above height 0 does not name the block that it continues.
+    #[error(
+        "above 0, it needs `parentHash`: the hash of the old chain's last block, in 64 hexadecimal digits"
+    )]
+    NoParent,
+    /// A parent of block 0.
+    #[error("needs `number`: the height of that block plus 1")]
+    NoHeight,
     /// Two entries are one account, or one slot.
     #[error("the account or slot appears twice")]
     Twice,
@@ -329,13 +338,8 @@ impl Parameters {
         let coinbase = faults.optional(root, "coinbase", address_of);
         let mix_hash = faults.optional(root, "mixHash", word_of);
         let nonce = faults.optional(root, "nonce", u64_of);
-        for zero in [
-            "number",
-            "gasUsed",
-            "parentHash",
-            "excessBlobGas",
-            "blobGasUsed",
-        ] {
+        let parent_hash = read_parent(doc, faults);
+        for zero in ["gasUsed", "excessBlobGas", "blobGasUsed"] {
             if faults
                 .optional(root, zero, number_of)
                 .is_some_and(|n| !n.is_zero())
@@ -365,6 +369,8 @@ impl Parameters {
             }
         }
         let header = Header {
+            number: doc.origin().height().0,
+            parent_hash,
             ommers_hash: EMPTY_OMMER_ROOT_HASH,
             beneficiary: coinbase.unwrap_or_default(),
             transactions_root: EMPTY_ROOT_HASH,
@@ -384,6 +390,24 @@ impl Parameters {
         };
         Self { header, osaka_time }
     }
+}
+
+/// Reads `parentHash`, which is zero exactly if the chain begins at height 0.
+fn read_parent(doc: &GenesisDocument, faults: &mut Faults) -> B256 {
+    let root = doc.value();
+    if doc.origin().is_zero() {
+        let parent = faults.optional(root, "parentHash", number_of);
+        if parent.is_some_and(|parent| !parent.is_zero()) {
+            faults.add("parentHash", FieldFault::NoHeight);
+        }
+        return B256::ZERO;
+    }
+    let parent = root["parentHash"].as_str().map(digits_of);
+    let parent: B256 = parent.and_then(|hex| hex.parse().ok()).unwrap_or_default();
+    if parent.is_zero() {
+        faults.add("number", FieldFault::NoParent);
+    }
+    parent
 }
 
 /// The faults found so far.

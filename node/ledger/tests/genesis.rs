@@ -435,3 +435,18 @@ fn only_an_existing_chain_of_the_first_release_is_exempt_from_later_checks() {
         assert!(!matches!(later, Ok(Ok(_))), "{path}");
     }
 }
+
+#[test]
+fn number_and_parent_hash_need_each_other() {
+    let hash = B256::repeat_byte(7).to_string();
+    for (number, parent, named) in [
+        (5, json!(B256::ZERO), "number"),
+        (5, json!(hash[..40]), "number"),
+        (0, json!(hash), "parentHash"),
+    ] {
+        let mut document = dev_genesis(&axolotl(), GENESIS_TIME);
+        document["number"] = number.into();
+        document["parentHash"] = parent;
+        assert_eq!(faults(document), [named]);
+    }
+}

@@ -16,7 +16,6 @@ use std::{
 
 use axolotl_chain::{Chain, SnapshotFileError};
 use axolotl_common::{
-    Height,
     registry_api::{Notice, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
     signed_request::MAX_CLOCK_SKEW_MS,
 };
@@ -126,7 +125,7 @@ pub(super) fn start(
 ) -> Result<Response, ExportRefusal> {
     let ticket = redeem(rpc, headers)?;
     let chain = rpc.chain().clone();
-    if chain.lacks_state() || chain.head().height() == Height(0) {
+    if chain.lacks_state() || chain.head().height() == chain.origin().height() {
         return Err(ExportRefusal::NoState);
     }
     let place = Arc::clone(places).try_acquire_owned();

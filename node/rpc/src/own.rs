@@ -47,7 +47,7 @@ pub(super) fn syncing(rpc: &RpcCall) -> Answer {
     let current = rpc.head_height();
     let highest = rpc.context.node.highest_known().0.max(current);
     rpc.json(&json!({
-        "startingBlock": U64::ZERO,
+        "startingBlock": U64::from(rpc.origin_height()),
         "currentBlock": U64::from(current),
         "highestBlock": U64::from(highest),
     }))
@@ -60,7 +60,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         return rpc.json(&status);
     }
     // What a gateway's probe reads.
-    rpc.json(&json!({
+    let mut minimal = json!({
         "peer_id": status.peer_id,
         "chain_id": status.chain_id,
         "genesis_hash": status.genesis_hash,
@@ -69,7 +69,11 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         "syncing": status.syncing,
         "oldest_block": status.oldest_block,
         "ready": status.ready,
-    }))
+    });
+    if !status.origin.is_zero() {
+        minimal["origin"] = json!(status.origin);
+    }
+    rpc.json(&minimal)
 }
 
 /// `axolotl_getCommitCertificate`: the votes that make a block final; `null` for block 0, for blocks

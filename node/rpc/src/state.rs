@@ -50,12 +50,32 @@ impl Rpc {
         self.chain().head().header.number
     }
 
+    /// Height of the genesis block: no node has anything below it.
+    pub(super) fn origin_height(&self) -> u64 {
+        self.chain().origin().height().0
+    }
+
+    /// Refuses a height of the chain that this one continues.
+    pub(super) fn check_origin(&self, height: u64) -> Result<(), RpcError> {
+        let origin = self.origin_height();
+        if height >= origin {
+            return Ok(());
+        }
+        let message = format!(
+            "block {height} is not available: this chain begins at block {origin}; a gateway with HISTORY_URL serves older blocks"
+        );
+        Err(RpcError::server(message).because(BLOCK_NOT_HELD))
+    }
+
     /// Height of a block; `None` when there is no such block, or none yet.
     pub(super) fn height(&self, block: BlockParam) -> Result<Option<u64>, RpcError> {
         let head = self.head_height();
         let height = match block {
             BlockParam::Latest | BlockParam::Pending => Some(head),
-            BlockParam::Number(number) => Some(number),
+            BlockParam::Number(number) => {
+                self.check_origin(number)?;
+                Some(number)
+            }
             BlockParam::Hash(hash) => self.height_of(&hash)?,
         };
         Ok(height.filter(|height| *height <= head))
@@ -98,6 +118,7 @@ impl Rpc {
         if height > self.head_height() {
             return Ok(None);
         }
+        self.check_origin(height)?;
         let block = read(self.chain(), Height(height)).map_err(unreadable)?;
         if block.is_none() && height < self.chain().oldest_block().0 {
             return Err(self.not_held(height));
@@ -129,9 +150,9 @@ impl Rpc {
 
     /// Marks the error for an unknown hash where this node has dropped older blocks: another one may know it.
     pub(super) fn maybe_pruned(&self, error: RpcError) -> RpcError {
-        match self.chain().oldest_block() > Height(1) {
-            true => error.because(BLOCK_NOT_HELD),
-            false => error,
+        match self.chain().origin().holds_all(self.chain().oldest_block()) {
+            true => error,
+            false => error.because(BLOCK_NOT_HELD),
         }
     }
 
@@ -173,7 +194,7 @@ impl Rpc {
     /// up the other clients of the same thread.
     pub(super) fn state(&self, block: BlockParam) -> Result<Arc<dyn FlatState>, RpcError> {
         let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
-        let is_held = height == 0 || height >= self.chain().oldest_block().0;
+        let is_held = height == self.origin_height() || height >= self.chain().oldest_block().0;
         let state = self.chain().state(Height(height));
         state.map_err(|why| match is_held {
             true => no_state(why),

@@ -314,6 +314,7 @@ impl NodeHandle for StandIn {
             pending_epoch: None,
             changes: Vec::new(),
             misbehaving: Vec::new(),
+            origin: axolotl_common::Origin::ZERO,
             oldest_block: Height(1),
             oldest_state: Height(0),
             halted: None,

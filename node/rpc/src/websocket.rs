@@ -114,7 +114,7 @@ impl EventSource for Socket {
         let (node, current) = (&self.rpc.context.node, self.rpc.head_height());
         node.status().syncing.then(|| {
             json!({
-                "startingBlock": U64::ZERO,
+                "startingBlock": U64::from(self.rpc.origin_height()),
                 "currentBlock": U64::from(current),
                 "highestBlock": U64::from(node.highest_known().0.max(current)),
             })

@@ -36,7 +36,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which it is checked whether the state is there.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the height of the block log from which on a chain without a state awaits that of a peer, if it ever does.
+/// Returns the number of logged blocks from which on a chain without a state awaits that of a peer, if it ever does.
 fn awaits_state_from(config: &Config, spec: &ChainSpec, data: &DataDir) -> Option<u64> {
     if config.sync == SyncMode::Full {
         return None;

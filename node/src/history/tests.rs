@@ -12,7 +12,7 @@ fn open(dir: &Path, retention: Retention) -> History {
 fn a_promise_outlives_restarts_other_settings_and_damage() {
     let dir = tempfile::tempdir().unwrap();
     let limited = open(dir.path(), Retention::Blocks(2_000));
-    assert_eq!(limited.floor(HEAD), Height(48_000));
+    assert_eq!(limited.floor(Origin::ZERO, HEAD), Height(48_000));
     assert_eq!(limited.report(false), None, "it cannot be a full copy");
     drop(limited);
 
@@ -20,7 +20,7 @@ fn a_promise_outlives_restarts_other_settings_and_damage() {
     for retention in [Retention::Bytes(1), Retention::Blocks(2_000)] {
         let history = open(dir.path(), retention);
         assert_eq!(history.retention(), Retention::All);
-        assert_eq!(history.floor(HEAD), Height(1));
+        assert_eq!(history.floor(Origin::ZERO, HEAD), Height(1));
         assert!(history.report(false).unwrap().full_copy);
     }
 
@@ -34,9 +34,9 @@ fn a_promise_outlives_restarts_other_settings_and_damage() {
 fn a_node_backfills_while_its_budget_has_room() {
     let dir = tempfile::tempdir().unwrap();
     let history = open(dir.path(), Retention::Bytes(1 << 20));
-    assert_eq!(history.floor(HEAD), Height(1));
+    assert_eq!(history.floor(Origin::ZERO, HEAD), Height(1));
     fs::write(dir.path().join("filler"), vec![0; 800 << 10]).unwrap();
     history.measure();
-    assert_eq!(history.floor(HEAD), Height(49_000));
+    assert_eq!(history.floor(Origin::ZERO, HEAD), Height(49_000));
     assert_eq!(history.budget().unwrap().excess(), 0);
 }

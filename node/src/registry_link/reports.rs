@@ -187,7 +187,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         tx_pool_size: pool.count,
         tx_pool_queued: pool.count - pool.executable,
         data_lost: node.data.has_vanished(),
-        archive: node.keeps_all_state && status.oldest_state <= Height(1),
+        archive: node.keeps_all_state && status.origin.holds_all(status.oldest_state),
         history,
         peers: status.peers,
         reachable: status.reachable,

@@ -28,7 +28,7 @@ use std::{
 use alloy_consensus::Header;
 use alloy_primitives::Address;
 use alloy_rlp::{Decodable, Header as RlpHeader};
-use axolotl_common::{BlockProof, Height, legacy, limits::BLOCK_RECORD_PREFIX_BYTES};
+use axolotl_common::{BlockProof, Height, Origin, legacy, limits::BLOCK_RECORD_PREFIX_BYTES};
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
 
 use self::heights::HeightIndex;
@@ -347,16 +347,17 @@ impl BlockLog {
     pub fn open(
         dir: &Path,
         options: LogOptions,
+        origin: Origin,
         checkpoint: Height,
         position: u64,
     ) -> Result<(Self, BlockLogReport), LogError> {
         create_private_dir(dir)?;
-        let index = HeightIndex::open(&dir.join("heights.idx"))?;
-        let indexed = checkpoint == Height(0) || index.get(checkpoint)?.is_some();
+        let index = HeightIndex::open(&dir.join("heights.idx"), origin)?;
+        let indexed = checkpoint == origin.height() || index.get(checkpoint)?.is_some();
         let (from, position) = if indexed {
             (checkpoint, position)
         } else {
-            (Height(0), 0)
+            (origin.height(), 0)
         };
         index.truncate(from)?;
         let mut failed = None;
@@ -402,7 +403,7 @@ impl BlockLog {
         Ok((log, report))
     }
 
-    /// Lowest height from which on every block is kept; 1 when none was dropped.
+    /// Lowest height from which on every block is kept; the chain's first block when none was dropped.
     pub fn oldest(&self) -> Height {
         self.index.oldest()
     }
@@ -579,7 +580,7 @@ impl BlockLog {
     /// # Errors
     /// [`BlockLogError::Damaged`] when the record is not what was written.
     pub fn read(&self, height: Height) -> Result<Option<BlockRecord>, BlockLogError> {
-        if height == Height(0) || height > self.top() {
+        if !self.index.covers(height) {
             return Ok(None);
         }
         let position = self.index.get(height)?.unwrap_or(0);

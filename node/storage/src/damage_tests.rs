@@ -48,7 +48,14 @@ fn fill(dir: &Path) -> u64 {
         data.write_record(name, name.repeat(9).as_bytes()).unwrap();
     }
     let (mut votes, _) = ConsensusLog::open(&data.consensus_dir()).unwrap();
-    let (blocks, _) = BlockLog::open(&dir.join("blocks"), BLOCK_LOG_OPTIONS, Height(0), 0).unwrap();
+    let (blocks, _) = BlockLog::open(
+        &dir.join("blocks"),
+        BLOCK_LOG_OPTIONS,
+        axolotl_common::Origin::ZERO,
+        Height(0),
+        0,
+    )
+    .unwrap();
     for height in 1..=HEIGHTS {
         let vote = [height as u8; 90];
         votes.append(Epoch(0), Height(height), &vote).unwrap();
@@ -180,6 +187,7 @@ fn read(dir: &Path, log_end: u64) -> Result<Vec<String>, String> {
     let blocks = BlockLog::open(
         &dir.join("blocks"),
         BLOCK_LOG_OPTIONS,
+        axolotl_common::Origin::ZERO,
         Height(HEIGHTS),
         log_end,
     );

@@ -24,6 +24,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
+use axolotl_common::Origin;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::Branch};
 use redb::{Database, ReadableDatabase, ReadableTable};
 
@@ -252,6 +253,7 @@ pub struct StateStore {
     keep: StateHistory,
     /// Whether the index by address is kept.
     addresses: bool,
+    origin: Origin,
 }
 
 impl std::fmt::Debug for StateStore {
@@ -286,9 +288,16 @@ impl StateStore {
             database,
             keep,
             addresses: false,
+            origin: Origin::ZERO,
         };
         store.create_tables().map_err(|e| store.file.failed(e))?;
         Ok(store)
+    }
+
+    /// Sets the height at which the store stands until its first checkpoint.
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin, ..self }
     }
 
     /// Creates all tables in a new store, and those that a store of the version before lacks.
@@ -352,7 +361,9 @@ impl StateStore {
                 path: self.file.path.clone(),
                 why: why.into(),
             })?;
-        let height = checkpoint.as_ref().map_or(0, Checkpoint::height);
+        let height = checkpoint
+            .as_ref()
+            .map_or(self.origin.height().0, Checkpoint::height);
         let base = Base::open(&read, &self.file, height).map_err(|e| self.file.failed(e))?;
         Ok((checkpoint, base))
     }

@@ -13,7 +13,7 @@ pub mod tenures;
 pub mod votes;
 
 use axolotl_common::{
-    Approval, Epoch, Hash, Height, PublicKey, Signature, SignedRecord, ValidatorSet,
+    Approval, Epoch, Hash, Height, Origin, PublicKey, Signature, SignedRecord, ValidatorSet,
     genesis::{GenesisDocument, GenesisError},
     owners::Ownership,
     recovery::Ballot,
@@ -83,6 +83,12 @@ impl Membership {
         self.chain.as_ref()
     }
 
+    /// Returns the height of the genesis block; 0 until the genesis is formed.
+    pub fn origin(&self) -> Origin {
+        self.chain()
+            .map_or(Origin::ZERO, |chain| chain.document.origin())
+    }
+
     /// Returns the hash of a genesis that a node showed although this store has none.
     pub fn foreign(&self) -> Option<Hash> {
         self.foreign
@@ -102,7 +108,8 @@ impl Membership {
 
     /// Returns the epoch in force, and the head when this process first saw it in force.
     pub(crate) fn entered(&self) -> (Epoch, Height) {
-        self.entered
+        let (epoch, head) = self.entered;
+        (epoch, head.max(self.origin().height()))
     }
 
     /// Whether an epoch of the chain has named this key as a validator.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Epoch, Height,
+    Epoch, Height, Origin,
     registry_api::{Event, Halt},
 };
 
@@ -20,6 +20,7 @@ const MAX_GAP: Duration = Duration::from_secs(11);
 /// What heartbeats say about the head of the chain.
 #[derive(Debug)]
 pub(crate) struct HeadReports {
+    pub(crate) origin: Origin,
     pub(crate) epoch: Epoch,
     pub(crate) head: Height,
     /// Whether any validator reports a block now. Otherwise the head is that of a stored certificate.
@@ -129,6 +130,8 @@ impl ChainProgress {
             self.age += gap;
         }
         self.has_started |= seen.has_quorum_started;
+        // The genesis block is no progress.
+        self.height = self.height.max(seen.origin.height());
         if seen.is_heard {
             self.first.get_or_insert(seen.head);
             // A forced recovery or a restore continues from a lower block.

@@ -132,7 +132,7 @@ impl State {
     }
 
     /// Returns the highest height that more living validators report to have reached than may lie. Where
-    /// fewer validators report anything, returns the lowest height that they report.
+    /// fewer validators report anything, returns the lowest height that they report, and without any report the origin.
     pub fn head(&self, now: Now) -> Height {
         let Some(chain) = self.membership.chain() else {
             return Height::default();
@@ -147,7 +147,9 @@ impl State {
         heights.sort_unstable();
         let liars = set.rule().byzantine_faults(set.len());
         let believed = heights.iter().rev().nth(liars).or(heights.first());
-        believed.copied().unwrap_or_default()
+        believed
+            .copied()
+            .unwrap_or(chain.document.origin().height())
     }
 
     /// Returns for each key the newest time at which a living, trusted node reported that it reaches this key.

@@ -14,7 +14,7 @@ use std::{
 
 use axolotl_archive::{Archive, Credentials, Segment, Store};
 use axolotl_chain::Timelines;
-use axolotl_common::{Hash, Height};
+use axolotl_common::{Hash, Height, Origin};
 
 const SEGMENTS: u64 = 3_000_000;
 const PAGE: u64 = 1_000;
@@ -103,7 +103,7 @@ async fn main() {
     print_peak("unlocking the key");
     let started = Instant::now();
     archive
-        .retain(&Timelines::default(), NonZeroUsize::MIN)
+        .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
         .unwrap();
     print_peak(&format!(
         "retention over {} segments, {:.1?}",

@@ -17,7 +17,7 @@ use axolotl_chain::{
     Timelines, verify_history,
 };
 use axolotl_common::{
-    CommitCertificate, Epoch, Hash, Height, crypto::random_bytes, registry_api::ArchiveEnd,
+    CommitCertificate, Epoch, Hash, Height, Origin, crypto::random_bytes, registry_api::ArchiveEnd,
 };
 use axolotl_ledger::ChainSpec;
 
@@ -640,10 +640,15 @@ impl Archive {
     }
 
     /// Deletes what has [expired](Expired::of). Its memory does not grow with the number of segments.
-    pub fn retain(&self, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
+    pub fn retain(
+        &self,
+        line: &Timelines,
+        keep: NonZeroUsize,
+        origin: Origin,
+    ) -> Result<(), ArchiveError> {
         self.store.remove_unfinished(BASES, ABANDONED);
         let mut catalog = self.outline()?;
-        let expired = Expired::of(&catalog, line, keep);
+        let expired = Expired::of(&catalog, line, keep, origin);
         // What is about to be the only copy of some blocks is read once more.
         catalog.bases.retain(|base| !expired.bases.contains(base));
         let own = catalog

@@ -10,6 +10,10 @@ pub(crate) const BASES: &str = "bases";
 pub(crate) const BLOCKS: &str = "blocks";
 /// Heights whose segments share a directory.
 const GROUP_BLOCKS: u64 = 10_000;
+/// The first directory whose number outgrows its 8 digits. From here on, a letter and more digits keep the names in order.
+const FIRST_WIDE_GROUP: u64 = 100_000_000;
+/// Digits of a height in a name. The upper limit leaves room above the highest origin, and rules out an overflow.
+const HEIGHT_DIGITS: RangeInclusive<usize> = 12..=16;
 
 /// A timeline as the names of objects have it. Later ones sort higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +50,10 @@ impl TimelineId {
 
     /// Returns the start of the names of the segments that end at a height. Names sort by that height.
     pub(crate) fn stem(self, Height(last): Height) -> String {
-        format!("{BLOCKS}/{self}/{:08}/{last:012}", last / GROUP_BLOCKS)
+        match last / GROUP_BLOCKS {
+            group @ ..FIRST_WIDE_GROUP => format!("{BLOCKS}/{self}/{group:08}/{last:012}"),
+            group => format!("{BLOCKS}/{self}/x{group:012}/{last}"),
+        }
     }
 }
 
@@ -87,7 +94,7 @@ impl Segment {
         let mut height = || {
             fields
                 .next()
-                .filter(|digits| digits.len() == 12)?
+                .filter(|digits| HEIGHT_DIGITS.contains(&digits.len()))?
                 .parse()
                 .ok()
                 .map(Height)
@@ -344,3 +351,6 @@ impl Catalog {
         self.bases.len() + self.segments.len() < count
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use axolotl_chain::Timelines;
-use axolotl_common::Height;
+use axolotl_common::Origin;
 
 use crate::{Base, Catalog, Segment, TimelineId};
 
@@ -18,7 +18,7 @@ pub struct Expired {
 
 impl Expired {
     /// Returns what may go if the current timeline keeps its newest `keep` bases. Other timelines lose nothing.
-    pub fn of(catalog: &Catalog, line: &Timelines, keep: NonZeroUsize) -> Self {
+    pub fn of(catalog: &Catalog, line: &Timelines, keep: NonZeroUsize, origin: Origin) -> Self {
         let timeline = TimelineId::from(line.current());
         let mut old = catalog.bases_of(line);
         old.retain(|base| base.timeline() == timeline);
@@ -31,7 +31,7 @@ impl Expired {
         let Some(anchor) = kept.first().filter(|_| is_newest && !old.is_empty()) else {
             return Self::default();
         };
-        if anchor.holdings.oldest_block <= Height(1) {
+        if origin.holds_all(anchor.holdings.oldest_block) {
             let is_covered = |segment: &&Segment| {
                 segment.timeline == timeline && segment.last <= anchor.height()
             };

@@ -148,7 +148,7 @@ impl Session {
             Ok((stored.context(CHAIN)?, snapshot.bytes))
         };
         let (source, ((base, contents), bytes)) =
-            source::snapshot(&self.registry, options, keep).await?;
+            source::snapshot(&self.registry, options, self.spec.origin(), keep).await?;
         let summary = BackupSummary {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
@@ -178,7 +178,7 @@ impl Session {
         if let Some(Err(error)) = self
             .options
             .keep
-            .map(|keep| self.archive.retain(line, keep))
+            .map(|keep| self.archive.retain(line, keep, self.spec.origin()))
         {
             output::note(&format!("warning: older backups are kept: {error}"));
         }

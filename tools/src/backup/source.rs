@@ -16,7 +16,7 @@ use axolotl_client::{
     registry::{Refusal, RegistryClient},
 };
 use axolotl_common::{
-    Height, NodeId, error_chain,
+    Height, NodeId, Origin, error_chain,
     registry_api::{
         BackupFailure, BackupSource, BackupSuccess, BackupSummary, RegistryBackupRequest,
     },
@@ -155,7 +155,8 @@ pub(super) async fn nodes(
         let unlisted = BackupSource {
             node: node.clone(),
             is_validator: false,
-            oldest_block: Height(1),
+            // Unknown, so it is asked for any block.
+            oldest_block: Height(0),
         };
         return Ok(vec![
             sources
@@ -170,9 +171,13 @@ pub(super) async fn nodes(
 
 /// Returns the nodes to try, in the registry's order unless some have more blocks. While any node holds the whole chain, no
 /// other one counts: retention would replace complete backups by partial ones.
-pub(super) fn candidates(mut sources: Vec<BackupSource>, state_only: bool) -> Vec<NodeId> {
+pub(super) fn candidates(
+    mut sources: Vec<BackupSource>,
+    state_only: bool,
+    origin: Origin,
+) -> Vec<NodeId> {
     if !state_only {
-        let is_whole = |source: &BackupSource| source.oldest_block <= Height(1);
+        let is_whole = |source: &BackupSource| origin.holds_all(source.oldest_block);
         if sources.iter().any(is_whole) {
             sources.retain(is_whole);
         }
@@ -186,10 +191,11 @@ pub(super) fn candidates(mut sources: Vec<BackupSource>, state_only: bool) -> Ve
 pub(super) async fn snapshot<T>(
     registry: &RegistryClient,
     options: &TakeArgs,
+    origin: Origin,
     keep: impl AsyncFn(Response) -> anyhow::Result<T>,
 ) -> anyhow::Result<(NodeId, T)> {
     let (state_only, cpu_percent) = (options.state_only, options.cpu_percent);
-    let mut nodes = candidates(nodes(registry, options).await?, state_only)
+    let mut nodes = candidates(nodes(registry, options).await?, state_only, origin)
         .into_iter()
         .peekable();
     let mut failures = String::new();

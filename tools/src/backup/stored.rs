@@ -24,10 +24,10 @@ use axolotl_storage::files::At;
 use clap::Args;
 
 use super::{
-    single::{CLEAR, MANIFEST, Single},
+    single::{CLEAR, GENESIS, MANIFEST, Single},
     target,
 };
-use crate::snapshot::genesis_of;
+use crate::snapshot::{genesis_of, outline::GenesisOutline};
 
 /// The secrets of a backup.
 #[derive(Args, Clone, Debug, Default)]
@@ -107,7 +107,7 @@ pub(crate) fn plain_directory(url: &BackupUrl) -> Option<&Path> {
     }
 }
 
-/// Returns the backup that a directory is, or else the newest in it .
+/// Returns the backup that a directory is, or else the newest in it.
 pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
     if directory.join(MANIFEST).exists() {
         return Ok(Single::at(directory));
@@ -126,17 +126,19 @@ pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
         .pop()
         .ok_or(ArchiveError::NoArchive)
         .with_context(|| path.to_string())?;
-    if let Some(full) = all
-        .iter()
-        .rfind(|one| one.oldest_block <= Height(1))
-        .filter(|_| newest.oldest_block > Height(1))
+    let single = Single::at(&directory.join(&newest.name));
+    all.retain(|one| one.oldest_block < newest.oldest_block);
+    // The caller reports a damaged genesis.
+    if !all.is_empty()
+        && let Ok(GenesisOutline { origin, .. }) = GenesisOutline::read(&single.file(GENESIS))
+        && let Some(full) = all.iter().rfind(|one| origin.holds_all(one.oldest_block))
     {
         output::note(&format!(
             "warning: the newest backup lacks older blocks; {} has them, and ends at block {}",
             full.name, full.summary.height
         ));
     }
-    Ok(Single::at(&directory.join(newest.name)))
+    Ok(single)
 }
 
 /// An archive, and what it held when it was opened.

@@ -4,7 +4,7 @@ use std::{path::Path, time::SystemTime};
 
 use anyhow::anyhow;
 use axolotl_client::{output, registry::RegistryClient};
-use axolotl_common::{Hash, Height, encrypted::DecryptError, registry_api::BackupSummary};
+use axolotl_common::{Hash, encrypted::DecryptError, registry_api::BackupSummary};
 use axolotl_service::password::Password;
 use reqwest::Response;
 use tokio::time::Instant;
@@ -81,7 +81,7 @@ impl Attempt<'_> {
             ))
         };
         let (source, (contents, chain_bytes)) =
-            source::snapshot(registry, self.options, keep).await?;
+            source::snapshot(registry, self.options, spec.origin(), keep).await?;
 
         let summary = BackupSummary {
             height: contents.height,
@@ -94,7 +94,7 @@ impl Attempt<'_> {
             has_authority_key: has_key.or(announced),
             ..Manifest::new(self.target.name_for(time), time, &spec, &contents, summary)
         };
-        if !self.options.state_only && manifest.oldest_block > Height(1) {
+        if !self.options.state_only && !spec.origin().holds_all(manifest.oldest_block) {
             output::note(&format!(
                 "warning: {} has no blocks below {}, so the backup lacks them",
                 manifest.summary.source, manifest.oldest_block
@@ -104,7 +104,7 @@ impl Attempt<'_> {
         let removed = self
             .options
             .keep
-            .map(|keep| self.target.retain(&manifest, keep));
+            .map(|keep| self.target.retain(&manifest, keep, spec.origin()));
         Ok(Outcome {
             path,
             manifest,

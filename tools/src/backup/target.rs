@@ -14,7 +14,7 @@ use std::{
 use anyhow::{anyhow, bail};
 use axolotl_archive::{SpaceError, check_space};
 use axolotl_client::output;
-use axolotl_common::Height;
+use axolotl_common::Origin;
 use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 
 use rustix::fs::{Advice, fadvise};
@@ -108,7 +108,14 @@ impl Target {
 
     /// Removes backups of the same chain and kind as a new one until `keep` are left, and returns them. The new one stays,
     /// whatever the clock says, and so do those that it cannot replace. A failure is a warning, since the backup is done.
-    pub(super) fn retain(&self, new: &Manifest, keep: NonZeroUsize) -> Vec<PathBuf> {
+    pub(super) fn retain(
+        &self,
+        new: &Manifest,
+        keep: NonZeroUsize,
+        origin: Origin,
+    ) -> Vec<PathBuf> {
+        let is_whole =
+            |one: &Manifest| !one.summary.state_only && origin.holds_all(one.oldest_block);
         let mut others = backups_in(&self.path, new.summary.state_only);
         others.retain(|other| other.genesis_hash == new.genesis_hash && other.name != new.name);
         others.sort_by(|a, b| b.time.cmp(&a.time));
@@ -122,7 +129,10 @@ impl Target {
             let outcome = if old.summary.height > new.summary.height {
                 Err(anyhow!("it has later blocks than the new backup"))
             } else if last_whole == Some(old) {
-                Err(anyhow!("it is the last backup that starts at block 1"))
+                Err(anyhow!(
+                    "it is the last backup that starts at block {}",
+                    origin.first_block()
+                ))
             } else {
                 self.remove(&path)
             };
@@ -156,11 +166,6 @@ impl Drop for Target {
             output::note(&format!("warning: {error}; the next backup removes it"));
         }
     }
-}
-
-/// Whether a backup is a full one that starts at block 1.
-fn is_whole(backup: &Manifest) -> bool {
-    !backup.summary.state_only && backup.oldest_block <= Height(1)
 }
 
 /// Returns the backups of one kind in a directory that still have the names that they were given. Links are not followed.

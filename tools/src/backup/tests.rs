@@ -10,9 +10,9 @@ use std::{
 };
 
 use axolotl_archive::{Base, Credentials, Damage, Store};
-use axolotl_chain::{Timeline, Timelines};
+use axolotl_chain::{BlockFeed, Timeline, Timelines};
 use axolotl_common::{
-    Hash, Height,
+    Hash, Height, Origin,
     registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, BackupSource, Problem},
     registry_backup,
 };
@@ -26,7 +26,10 @@ use super::{
     target::{PARTIAL, Target},
     *,
 };
-use crate::snapshot::tests::{Place, support::authority};
+use crate::snapshot::tests::{
+    HIGH_ORIGIN, Place,
+    support::{authority, recovery::grow_by},
+};
 
 const PASSWORD: &str = "a password";
 
@@ -52,7 +55,11 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        let place = Place::new(5);
+        Self::above(Origin::ZERO).await
+    }
+
+    async fn above(origin: Origin) -> Self {
+        let place = Place::above(origin, 5);
         place.export("exported").unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -76,7 +83,7 @@ impl Site {
             "/genesis",
             whole(fs::read(site.place.path("genesis.json")).unwrap()),
         );
-        let sources = [1, 2, 3].map(|number| source(number, 1));
+        let sources = [1, 2, 3].map(|number| source(number, origin.first_block().0));
         site.reply(
             "/backup/sources",
             whole(serde_json::to_vec(&sources).unwrap()),
@@ -213,11 +220,16 @@ fn a_node_with_fewer_blocks_is_a_source_only_where_none_has_all() {
         ([900, 1, 1], true, &[1, 2, 3]),
         ([900, 500, 500], false, &[2, 3, 1]),
     ] {
-        let sources = (1..)
-            .zip(oldest)
-            .map(|(number, oldest)| source(number, oldest));
         let expected: Vec<NodeId> = expected.iter().copied().map(NodeId::numbered).collect();
-        assert_eq!(source::candidates(sources.collect(), state_only), expected);
+        for origin in [Origin::ZERO, HIGH_ORIGIN] {
+            let sources = (1..)
+                .zip(oldest)
+                .map(|(number, oldest)| source(number, origin.height().0 + oldest));
+            assert_eq!(
+                source::candidates(sources.collect(), state_only, origin),
+                expected
+            );
+        }
     }
 }
 
@@ -325,26 +337,28 @@ async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
 
 #[tokio::test]
 async fn retention_spares_backups_with_blocks_that_the_new_one_lacks() {
-    let site = Site::new().await;
-    let first = site.take(0, None).await.unwrap();
-    let height = first.manifest.summary.height;
-    let older = site.copy(&first, "axolotl-older", |_| {});
-    let higher = site.copy(&first, "axolotl-higher", |m| {
-        (m.oldest_block, m.summary.height) = (Height(3), height.next());
-    });
-    let mut new = Manifest {
-        name: "axolotl-new".to_owned(),
-        oldest_block: Height(3),
-        ..first.manifest.clone()
-    };
-    let target = Target::open(&site.directory()).unwrap();
-    // Removing needs the name of the unfinished backup, which publishing frees.
-    target.publish(&new).unwrap();
-    assert_eq!(target.retain(&new, NonZeroUsize::MIN), [older]);
+    for origin in [Origin::ZERO, HIGH_ORIGIN] {
+        let (site, pruned) = (Site::above(origin).await, origin.first_block().next());
+        let first = site.take(0, None).await.unwrap();
+        let height = first.manifest.summary.height;
+        let older = site.copy(&first, "axolotl-older", |_| {});
+        let higher = site.copy(&first, "axolotl-higher", |m| {
+            (m.oldest_block, m.summary.height) = (pruned, height.next());
+        });
+        let mut new = Manifest {
+            name: "axolotl-new".to_owned(),
+            oldest_block: pruned,
+            ..first.manifest.clone()
+        };
+        let target = Target::open(&site.directory()).unwrap();
+        // Removing needs the name of the unfinished backup, which publishing frees.
+        target.publish(&new).unwrap();
+        assert_eq!(target.retain(&new, NonZeroUsize::MIN, origin), [older]);
 
-    new.oldest_block = Height(1);
-    assert_eq!(target.retain(&new, NonZeroUsize::MIN), [first.path]);
-    assert!(higher.is_dir());
+        new.oldest_block = origin.first_block();
+        assert_eq!(target.retain(&new, NonZeroUsize::MIN, origin), [first.path]);
+        assert!(higher.is_dir());
+    }
 }
 
 #[tokio::test]
@@ -461,4 +475,32 @@ async fn a_replacement_base_counts_only_after_it_is_read_back() {
     assert!(pending(&session).is_empty());
     let exists = [&first, &second, &third].map(|base| path(base).exists());
     assert_eq!(exists, [false, false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_above_a_high_origin_is_filled_and_expires() {
+    let (site, line) = (Site::above(HIGH_ORIGIN).await, Timelines::default());
+    let (mut session, first) = site.archive().await;
+    let (chain, end) = (site.place.chain("node"), Height(first.height().0 + 3));
+    grow_by(&chain, end.0, &[1, 2, 3]);
+    let (mut feed, mut frames) = (BlockFeed::new(chain.clone(), first.height()), Vec::new());
+    while !feed.is_at_head() {
+        frames.extend_from_slice(&feed.next_frame().unwrap());
+    }
+    site.reply("/nodes/node1/blocks", whole(frames));
+    scrub::pass(&session, &line, end);
+    assert_eq!(lost_from(&session), Some(first.height().next()));
+    assert!(!repair::all(&session, &line, &first).await);
+    let catalog = session.archive.recent(&line).unwrap();
+    assert_eq!(catalog.ranges(&line), [first.height()..=end]);
+
+    let mut snapshot: Vec<u8> = Vec::new();
+    chain.close().unwrap();
+    chain.stream_snapshot(&mut snapshot, true).unwrap();
+    site.reply("/nodes/node1/snapshot", whole(snapshot));
+    let second = session.take_base().await.unwrap().base;
+    session.options.keep = Some(NonZeroUsize::MIN);
+    session.retain(&line);
+    let catalog = session.archive.catalog(&mut Vec::new()).unwrap();
+    assert_eq!((catalog.bases, catalog.segments), (vec![second], vec![]));
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axolotl_chain::Position;
 use axolotl_client::{output, table};
-use axolotl_common::{Epoch, Hash, Height, authority::OfflineKeys};
+use axolotl_common::{Epoch, Hash, Height, Origin, authority::OfflineKeys};
 use serde::Serialize;
 
 use super::{
@@ -36,6 +36,8 @@ pub(super) struct Report {
     pub(super) restored: bool,
     #[serde(skip)]
     timestamp: u64,
+    #[serde(skip)]
+    origin: Origin,
     /// The highest block that is known to have been final.
     #[serde(skip)]
     certified: Option<Height>,
@@ -119,6 +121,7 @@ impl Report {
             restored: false,
             certified: survey.certified(&plan.end).map(|one| one.height),
             timestamp: plan.end.timestamp,
+            origin: survey.origin(),
         }
     }
 
@@ -141,7 +144,7 @@ impl Report {
         error
     }
 
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let cells = |Found { source, kind, end }: &Found| {
             [
                 source.clone(),
@@ -200,7 +203,9 @@ impl Report {
             ),
             ("Loses", loss),
         ];
-        let oldest = self.oldest_block.filter(|oldest| *oldest > Height(1));
+        let oldest = self
+            .oldest_block
+            .filter(|oldest| !self.origin.holds_all(*oldest));
         facts.extend(oldest.map(|oldest| {
             (
                 "History",

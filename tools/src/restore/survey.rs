@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::Position;
 use axolotl_client::output;
-use axolotl_common::{CommitCertificate, Epoch, Height, error_chain};
+use axolotl_common::{CommitCertificate, Epoch, Height, Origin, error_chain};
 use axolotl_registry::store::{self, Store, StoreCopy};
 use axolotl_registry_core::stored::Stored;
 use axolotl_settings::{Role, Sources};
@@ -156,6 +156,13 @@ impl Survey {
             );
         }
         Ok(())
+    }
+
+    /// Returns the chain's origin; 0 if no block survives.
+    pub(super) fn origin(&self) -> Origin {
+        let of_backup = self.backup.as_ref().map(|backup| backup.spec.origin());
+        let of_disk = self.disks.first().map(|disk| disk.state.origin);
+        of_backup.or(of_disk).unwrap_or_default()
     }
 
     /// Returns the highest certificate that a store holds for the timeline of `end`.
@@ -311,7 +318,12 @@ impl Survey {
 
     /// Finds the sources of a restart from block `target` of the chain that ends at `best`, with as much history as there is.
     fn restart(&mut self, best: &Position, target: Height) -> anyhow::Result<Plan> {
-        let line = &best.timelines;
+        let (line, origin) = (&best.timelines, self.origin());
+        ensure!(
+            target >= origin.height(),
+            "--height {target}: this chain begins at block {origin}, and its backups hold nothing of the chain that it continues; \
+             choose a height from `axolotl backup list`"
+        );
         let usable = || {
             self.disks
                 .iter()
@@ -327,7 +339,8 @@ impl Survey {
             })
             .cloned();
         let oldest = disk.as_ref().map(|disk| disk.state.holdings.oldest_block);
-        let span = match self.backup.as_mut().filter(|_| oldest != Some(Height(1))) {
+        let is_whole = oldest.is_some_and(|oldest| origin.holds_all(oldest));
+        let span = match self.backup.as_mut().filter(|_| !is_whole) {
             Some(backup) => backup.span(line, target)?,
             None => None,
         };
@@ -362,3 +375,6 @@ impl Survey {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

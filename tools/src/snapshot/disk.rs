@@ -1,11 +1,11 @@
 //! Looks at a node's data directory, whether or not the node runs.
 
-use std::{fs::File, io::BufReader, path::Path};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
-use axolotl_common::{Appointment, Epoch, Height, authority::OfflineKeys};
+use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
 use axolotl_consensus::{LossSign, SignedVote, highest_votes};
 use axolotl_service::control_socket::{self, HOLDINGS};
 use axolotl_storage::{
@@ -13,7 +13,7 @@ use axolotl_storage::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{open_stopped, regain_stopped};
+use super::{open_stopped, outline::GenesisOutline, regain_stopped};
 use crate::keys::KeyPasswordArgs;
 
 /// What a node's data directory holds.
@@ -21,6 +21,8 @@ use crate::keys::KeyPasswordArgs;
 pub(crate) struct DiskState {
     pub(crate) identity: VolumeIdentity,
     pub(crate) holdings: Holdings,
+    #[serde(default, skip_serializing_if = "Origin::is_zero")]
+    pub(crate) origin: Origin,
     pub(crate) is_running: bool,
     /// Whether it would vote, by what it knows itself.
     pub(crate) has_votes: bool,
@@ -72,13 +74,15 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         let Running { holdings, is_unfit } = holdings.context(
             "its node runs, and does not say which blocks it has; stop it (`axolotl down`)",
         )?;
+        let genesis = GenesisOutline::read(&path.join(GENESIS_FILE))?;
         return Ok(DiskState {
             identity: DataDir::identity(path)?,
             holdings,
+            origin: genesis.origin,
             is_running: true,
             has_votes: !is_unfit,
             log: None,
-            offline_keys: offline_keys(&path.join(GENESIS_FILE))?,
+            offline_keys: genesis.offline_keys,
             appointment: None,
         });
     }
@@ -96,6 +100,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             public_key: directory.key().public(),
         },
         holdings: chain.holdings()?,
+        origin: chain.origin(),
         is_running: false,
         has_votes: previous.unfit.is_none()
             && lost <= Some(LossSign::ShortLog)
@@ -114,23 +119,6 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
                 .collect(),
         }),
     })
-}
-
-/// Reads the offline keys of a genesis. It skips the accounts, whose root may take minutes.
-fn offline_keys(genesis: &Path) -> anyhow::Result<Option<OfflineKeys>> {
-    #[derive(Deserialize)]
-    struct Document {
-        axolotl: Section,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Section {
-        offline_keys: Option<OfflineKeys>,
-    }
-    let file = BufReader::new(File::open(genesis).at("open", genesis)?);
-    let document: Document =
-        serde_json::from_reader(file).with_context(|| genesis.display().to_string())?;
-    Ok(document.axolotl.offline_keys)
 }
 
 /// Whether the small records without which a node refuses to start can be read.

@@ -3,7 +3,7 @@ pub(crate) mod support;
 
 use axolotl_chain::{RecordError, SnapshotFileError};
 use axolotl_common::{
-    Height, Member, NodeId, SignedRecord,
+    Height, Member, NodeId, Origin, SignedRecord,
     recovery::{Misplaced, RestartFault, Void},
 };
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
@@ -21,22 +21,34 @@ use crate::{
 /// Seeds of the offline keys of a chain, of which two decide.
 const HOLDERS: [u8; 3] = [101, 102, 103];
 
+/// An origin above 2^32, whose third block outgrows the padding of an archive's names.
+pub(crate) const HIGH_ORIGIN: Origin = Origin::at(Height(10_u64.pow(12) - 3));
+
 /// A directory with a genesis document, and a stopped node of its chain.
 pub(crate) struct Place(tempfile::TempDir);
 
 impl Place {
     /// Makes the node, with so many blocks.
     pub(crate) fn new(blocks: u64) -> Self {
+        Self::above(Origin::ZERO, blocks)
+    }
+
+    /// Makes the node, with so many blocks above an origin.
+    pub(crate) fn above(origin: Origin, blocks: u64) -> Self {
         let place = Self(tempfile::tempdir().unwrap());
         let (spec, _) = spec_of(1_000, &[1, 2, 3, 4]);
         let mut genesis = spec.genesis.value().clone();
+        if !origin.is_zero() {
+            genesis["number"] = json!(format!("{:#x}", origin.height().0));
+            genesis["parentHash"] = json!(format!("0x{}", "07".repeat(32)));
+        }
         let keys = HOLDERS.map(|seed| key(seed).public());
         genesis["axolotl"]["offlineKeys"] = json!({ "keys": keys, "threshold": 2 });
         let text = serde_json::to_vec(&genesis).unwrap();
         fs::write(place.path("genesis.json"), &text).unwrap();
         let dir = DataDir::open(&place.path("node")).unwrap();
         dir.set_genesis(&text).unwrap();
-        grow_by(&place.chain("node"), blocks, &[1, 2, 3]);
+        grow_by(&place.chain("node"), origin.height().0 + blocks, &[1, 2, 3]);
         dir.mark_stopped().unwrap();
         place
     }
@@ -45,7 +57,7 @@ impl Place {
         self.0.path().join(name)
     }
 
-    fn chain(&self, node: &str) -> Chain {
+    pub(crate) fn chain(&self, node: &str) -> Chain {
         let genesis = self.path("genesis.json");
         let (_, spec) = genesis_of(&genesis).unwrap();
         open_chain(&self.path(node), spec, GenesisState::File(genesis)).unwrap()
@@ -287,4 +299,19 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     let members = head.validators.members();
     assert_eq!((head.height(), members.len()), (Height(5), 1));
     assert_eq!(members[0].public_key, new.public_key);
+}
+
+#[test]
+fn a_snapshot_holds_every_block_above_the_origin() {
+    for origin in [Origin::ZERO, HIGH_ORIGIN] {
+        let place = Place::above(origin, 5);
+        let genesis = outline::GenesisOutline::read(&place.path("genesis.json"));
+        assert_eq!(genesis.unwrap().origin, origin);
+        place.export("file").unwrap();
+        place.verify("file").unwrap();
+        place.import("file", "copy").unwrap();
+        let copy = place.chain("copy");
+        assert_eq!(copy.head().hash, place.chain("node").head().hash);
+        assert_eq!(copy.oldest_block(), origin.first_block());
+    }
 }

@@ -1,9 +1,10 @@
-//! The text of `geth dump`: a line with the state root, then a line for each account, in the order of their keys.
+//! The text of `geth dump`: a line with the state root and, unlike geth's, the block; then a line for each account, in the order of their keys.
 //!
 //! A line may have millions of slots, so it is written piece by piece. No value needs escaping.
 
 use std::io::{BufWriter, Write};
 
+use alloy_consensus::Header;
 use alloy_primitives::{Address, B256, hex, keccak256};
 use axolotl_ledger::{
     Account, FlatState,
@@ -13,10 +14,10 @@ use axolotl_storage::preimages::SortedPreimages;
 
 use super::{DumpContents, DumpError};
 
-/// Writes a state, and checks what was written against the root `expected`. Reports the number of accounts and slots.
+/// Writes a state, and checks what was written against the root in `header`. Reports the number of accounts and slots.
 pub(super) fn write(
     state: &dyn FlatState,
-    expected: B256,
+    header: &Header,
     preimages: SortedPreimages,
     out: &mut dyn Write,
     report: &mut dyn FnMut(u64),
@@ -28,7 +29,14 @@ pub(super) fn write(
         contents: DumpContents::default(),
         report,
     };
-    writeln!(lines.out, r#"{{"root":"{expected}"}}"#)?;
+    let expected = header.state_root;
+    writeln!(
+        lines.out,
+        r#"{{"root":"{expected}","head":{{"number":{},"hash":"{}","timestamp":{}}}}}"#,
+        header.number,
+        header.hash_slow(),
+        header.timestamp
+    )?;
     let mut root = AccountsRoot::default();
     while let Some((key, address)) = lines.preimages.next_account()? {
         if let Some(account) = state.account(&key)? {

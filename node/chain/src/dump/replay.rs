@@ -18,10 +18,10 @@ use crate::{Inner, Replay, StorageError, open::STATE_FILE};
 /// Changes that are written to the scratch store at once, bytes. Tests write every few blocks.
 const BATCH_BYTES: usize = if cfg!(test) { 2 << 10 } else { 16 << 20 };
 
-/// Returns the preimages of the genesis and of the first `total` blocks.
+/// Returns the preimages of the genesis and of the blocks up to `head`.
 pub(super) fn preimages(
     chain: &Inner,
-    total: u64,
+    head: u64,
     genesis: &Path,
     scratch: &Path,
     report: &mut dyn FnMut(DumpProgress),
@@ -40,8 +40,10 @@ pub(super) fn preimages(
     }
     let mut base = store.base()?.1;
     let mut pending = Pending::default();
+    let origin = chain.spec.origin();
+    let total = origin.blocks_up_to(Height(head));
     for done in 1..=total {
-        let height = Height(done);
+        let height = Height(origin.height().0 + done);
         let state = Overlay::new(&base, &pending.diff);
         let executed = reexecute_block(&chain.spec, &block(chain, height)?, &state);
         let (diff, created) = executed.map_err(|error| match error {

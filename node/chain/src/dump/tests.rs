@@ -48,8 +48,10 @@ fn dumped_with(chain: &Chain, genesis: &Value) -> Result<BTreeMap<Address, Value
 
     let text = String::from_utf8(text).unwrap();
     let mut parsed = text.lines().map(|line| line.parse::<Value>().unwrap());
-    let root = chain.head().header.state_root;
-    assert_eq!(parsed.next(), Some(json!({ "root": root })));
+    let header = &chain.head().header;
+    let root = header.state_root;
+    let head = json!({ "number": header.number, "hash": header.hash_slow(), "timestamp": header.timestamp });
+    assert_eq!(parsed.next(), Some(json!({ "root": root, "head": head })));
     let address = |line: &Value| {
         line["address"]
             .as_str()
@@ -272,7 +274,14 @@ fn a_missing_preimage_fails_the_dump() {
     fs::write(&path, chain.spec().genesis.value().to_string()).unwrap();
     let of_genesis = replay::preimages(&chain.inner, 0, &path, scratch.path(), &mut |_| {});
     let sorted = of_genesis.unwrap().sorted().unwrap();
-    let (state, root) = (chain.inner.state_at(1), chain.head().header.state_root);
-    let error = lines::write(&state, root, sorted, &mut std::io::sink(), &mut |_| {}).unwrap_err();
+    let (state, head) = (chain.inner.state_at(1), chain.head());
+    let error = lines::write(
+        &state,
+        &head.header,
+        sorted,
+        &mut std::io::sink(),
+        &mut |_| {},
+    )
+    .unwrap_err();
     assert!(matches!(error, DumpError::Root { .. }), "{error:?}");
 }

@@ -45,7 +45,7 @@ impl<'a, W: Write> Recorder<'a, W> {
         with_blocks: bool,
     ) -> Result<Self, SnapshotFileError> {
         let base = chain.inner.layers.base();
-        if base.height() == 0 {
+        if base.height() == chain.origin().height().0 {
             return Err(SnapshotFileError::NoBlocks);
         }
         Ok(Self {
@@ -102,7 +102,7 @@ impl<W: Write> Source for Recorder<'_, W> {
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
         self.base = None;
         let (mut blocks, mut bytes) = (Vec::new(), 0);
-        let oldest = self.chain.oldest_block().max(Height(1));
+        let oldest = self.chain.oldest_block();
         while self.with_blocks && self.lowest > oldest {
             let height = Height(self.lowest.0 - 1);
             let record = self.chain.inner.blocks.read(height);

@@ -2,6 +2,7 @@
 
 mod appointed;
 mod meanwhile;
+mod origin;
 mod refused;
 mod stateless;
 mod succession;

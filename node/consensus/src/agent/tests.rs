@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     Appointment, Approval, Authorities, Decision, Epoch, EpochRecord, Fork, ForkSchedule, Height,
-    QuorumRule, SignedRecord, ValidatorSet, VolumeId,
+    Origin, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::Timing,
     membership::RecordKind,
     recovery::{
@@ -71,6 +71,7 @@ impl Bench {
             incarnation: 1,
             timing: Timing::default(),
             terms: Terms {
+                origin: Origin::ZERO,
                 blocks: 1_000,
                 min_blocks: None,
             },

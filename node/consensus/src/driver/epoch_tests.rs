@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    EpochRecord, Member, NodeId, QuorumRule, ValidatorSet, genesis::Timing, membership::RecordKind,
+    EpochRecord, Member, NodeId, Origin, QuorumRule, ValidatorSet, genesis::Timing,
+    membership::RecordKind,
 };
 
 use super::*;
@@ -20,6 +21,7 @@ fn config(number: u8) -> Config {
         incarnation: 1,
         timing: Timing::default(),
         terms: Terms {
+            origin: Origin::ZERO,
             blocks: 1_000,
             min_blocks: None,
         },

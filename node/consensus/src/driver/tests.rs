@@ -7,7 +7,7 @@ mod twins;
 
 use std::{collections::VecDeque, sync::Arc};
 
-use axolotl_common::{CommitCertificate, ValidatorSet, genesis::Timing};
+use axolotl_common::{CommitCertificate, Origin, ValidatorSet, genesis::Timing};
 
 use super::*;
 use crate::{
@@ -41,6 +41,7 @@ fn config(number: u8) -> Config {
         incarnation: 1,
         timing: Timing::default(),
         terms: Terms {
+            origin: Origin::ZERO,
             blocks: 1_000,
             min_blocks: None,
         },

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use axolotl_common::{Epoch, Height, VolumeId, genesis::Timing};
+use axolotl_common::{Epoch, Height, Origin, VolumeId, genesis::Timing};
 
 use super::*;
 use crate::{
@@ -23,6 +23,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
             ..Timing::default()
         },
         terms: Terms {
+            origin: Origin::ZERO,
             blocks: 1_000,
             min_blocks: None,
         },

@@ -3,9 +3,7 @@ use super::*;
 #[test]
 fn a_permit_counts_only_while_the_copies_that_it_names_are_seen_to_hold_the_blocks() {
     let key = |number: u8| PublicKey([number; 32]);
-    let held = [(1, 1, 900), (2, 1, 800), (3, 1, 300), (4, 50, 900)];
-    let peers = held.map(|(peer, oldest, head)| (key(peer), Height(oldest)..=Height(head)));
-    let peers = BTreeMap::from(peers);
+    let held = [(1, 1, 900), (2, 1, 800), (3, 1, 300), (4, 2, 900)];
     let table: [(&str, bool, &[u8], Option<u64>); 8] = [
         ("both hold them", false, &[1, 2], Some(500)),
         ("one lags", false, &[1, 3], Some(300)),
@@ -16,9 +14,14 @@ fn a_permit_counts_only_while_the_copies_that_it_names_are_seen_to_hold_the_bloc
         ("no copy", false, &[], None),
         ("this node is a full copy", true, &[1, 2], None),
     ];
-    for (case, is_full_copy, copies, expected) in table {
-        let copies: Vec<PublicKey> = copies.iter().copied().map(key).collect();
-        let found = prunable_below(is_full_copy, Height(500), &copies, &peers);
-        assert_eq!(found, expected.map(Height), "{case}");
+    for start in [0, 7, 5 << 32] {
+        let at = |blocks: u64| Height(start + blocks);
+        let peers =
+            BTreeMap::from(held.map(|(peer, oldest, head)| (key(peer), at(oldest)..=at(head))));
+        for (case, is_full_copy, copies, expected) in table {
+            let copies: Vec<PublicKey> = copies.iter().copied().map(key).collect();
+            let found = prunable_below(Origin::at(at(0)), is_full_copy, at(500), &copies, &peers);
+            assert_eq!(found, expected.map(at), "origin {start}: {case}");
+        }
     }
 }

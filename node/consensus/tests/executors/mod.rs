@@ -40,7 +40,7 @@ fn speeds(n: usize, byzantine: usize, default: u64) {
     let (seeds, started) = (seeds(default), Instant::now());
     for seed in &seeds {
         let outcome = run_or_panic(with_speeds(random_setup(*seed, n, byzantine)));
-        blocks += outcome.height.0;
+        blocks += outcome.blocks;
         late += outcome.late_rounds;
         not_yet += outcome.tally.get("not yet").copied().unwrap_or_default();
     }

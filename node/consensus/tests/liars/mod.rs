@@ -27,9 +27,9 @@ fn four_go_on(kind: ActorKind, fault: Option<&'static str>, look: impl Fn(&Outco
         };
         let liar = liar(seed);
         assert!(
-            outcome.height.0 >= BLOCKS,
+            outcome.blocks >= BLOCKS,
             "{kind:?}, seed {seed}: {} blocks",
-            outcome.height
+            outcome.blocks
         );
         let accused: Vec<_> = outcome.shown.keys().copied().collect();
         let expected: Vec<_> = fault.map(|_| liar).into_iter().collect();
@@ -74,7 +74,7 @@ fn withheld_bodies_cost_their_round_and_are_shown() {
             Err((violation, trace)) => panic!("seed {seed}: {violation:?}\n{trace}"),
         };
         assert!(count(&outcome, "rejected: block is malformed") > 0);
-        assert!(outcome.height.0 >= BLOCKS, "{}", outcome.height);
+        assert!(outcome.blocks >= BLOCKS, "{}", outcome.blocks);
         let accused: Vec<usize> = outcome.shown.keys().copied().collect();
         assert!(accused.is_empty() || accused == [liar(seed)], "{accused:?}");
         shown += accused.len();

@@ -43,7 +43,7 @@ fn a_short_burst_waits_for_no_pause() {
 fn changing_leaders_share_one_credit() {
     let outcome = outcome(light_load(60));
     // The credit and four a second, and the few with which a run ends. A block for each transaction would be 600.
-    let blocks = outcome.height.0;
+    let blocks = outcome.blocks;
     assert!((320..=390).contains(&blocks), "{blocks}");
     assert_eq!(outcome.late_rounds, 0);
 }

@@ -34,7 +34,7 @@ fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
         let meter = &mut outcome.meter;
         meter.finality.sort_unstable();
         let finality = meter.finality[meter.finality.len() / 2];
-        let stored = outcome.height.0 * n as u64;
+        let stored = outcome.blocks * n as u64;
         let messages = meter.messages as f64 / stored as f64;
         println!(
             "MEASURED {n} simulated validators: final after {:.0} ms; for each block and node {messages:.0} messages, \

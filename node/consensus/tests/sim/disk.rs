@@ -55,7 +55,7 @@ impl Disk {
             log: Vec::new(),
             flushed: 0,
             rotten: BTreeSet::new(),
-            reached: Height(0),
+            reached: chain.origin.height(),
             amnesia: Amnesia::default(),
             chain,
             volume,

@@ -7,8 +7,8 @@ use std::{
 
 use axolotl_common::{
     Authorities, BlockProof, ChainRef, EpochRecord, Fork, ForkSchedule, Hash, Height, KeyPair,
-    KeyPrefix, Member, NodeId, ParamsSchedule, PublicKey, QuorumRule, SignedRecord, ValidatorSet,
-    VolumeId,
+    KeyPrefix, Member, NodeId, Origin, ParamsSchedule, PublicKey, QuorumRule, SignedRecord,
+    ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     membership::{PlannedFault, RecordKind, check_planned},
     params::FixedParams,
@@ -112,7 +112,7 @@ pub(crate) fn member(node: usize) -> Member {
     }
 }
 
-/// Returns the genesis document. Its validators are not used: the record of epoch 0 lists them.
+/// Returns the genesis document. Its validators and origin are not used: the record of epoch 0 has them.
 pub(crate) fn document() -> &'static GenesisDocument {
     static DOCUMENT: OnceLock<GenesisDocument> = OnceLock::new();
     DOCUMENT.get_or_init(|| {
@@ -128,8 +128,11 @@ pub(crate) fn chain_ref() -> ChainRef {
 }
 
 /// Returns the record of epoch 0 with the first `n` nodes.
-pub(crate) fn genesis_record(n: usize) -> EpochRecord {
-    EpochRecord::genesis(&chain_ref(), (0..n).map(member).collect())
+pub(crate) fn genesis_record(origin: Origin, n: usize) -> EpochRecord {
+    EpochRecord {
+        base_height: origin.height(),
+        ..EpochRecord::genesis(&chain_ref(), (0..n).map(member).collect())
+    }
 }
 
 /// Returns the number of the node with this key.
@@ -158,7 +161,8 @@ impl Stored {
 /// A chain of blocks, with the state derived from it.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
-    /// The blocks by height; `None` for those that the node lacks. The last one is always there.
+    pub(crate) origin: Origin,
+    /// The blocks above the origin; `None` for those that the node lacks. The last one is always there.
     blocks: Vec<Option<Stored>>,
     /// Lowest height from which on the node has every block.
     pub(crate) oldest: Height,
@@ -183,16 +187,18 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    pub(crate) fn new(n: usize, rule: QuorumRule) -> Self {
-        Self::of(genesis_record(n), rule)
+    pub(crate) fn new(origin: Origin, n: usize, rule: QuorumRule) -> Self {
+        Self::of(genesis_record(origin, n), rule)
     }
 
     /// Returns the chain that has only this record of epoch 0.
     pub(crate) fn of(record: EpochRecord, rule: QuorumRule) -> Self {
         let set = ValidatorSet::new(&chain_ref(), &record, rule);
+        let origin = Origin::at(record.base_height);
         Self {
+            origin,
             blocks: Vec::new(),
-            oldest: Height(1),
+            oldest: origin.first_block(),
             rule,
             included: BTreeSet::new(),
             sets: Arc::new([(record.number, set.clone())].into()),
@@ -208,7 +214,16 @@ impl Chain {
     }
 
     pub(crate) fn height(&self) -> Height {
-        Height(self.blocks.len() as u64)
+        Height(self.origin.height().0 + self.blocks.len() as u64)
+    }
+
+    pub(crate) fn holds_all(&self) -> bool {
+        self.origin.holds_all(self.oldest)
+    }
+
+    /// Returns the number of blocks up to a height, held or not.
+    pub(crate) fn count_up_to(&self, height: Height) -> usize {
+        usize::try_from(self.origin.blocks_up_to(height)).unwrap()
     }
 
     pub(crate) fn last(&self) -> Option<&Stored> {
@@ -225,7 +240,7 @@ impl Chain {
 
     /// Returns the block at a height, if the node has it.
     pub(crate) fn at(&self, height: Height) -> Option<&Stored> {
-        let place = usize::try_from(height.0).ok()?.checked_sub(1)?;
+        let place = self.count_up_to(height).checked_sub(1)?;
         self.blocks.get(place)?.as_ref()
     }
 
@@ -236,7 +251,7 @@ impl Chain {
 
     /// Returns the blocks right above a height, at most this many; none if the node lacks the first of them.
     pub(crate) fn above(&self, height: Height, most: usize) -> Vec<Stored> {
-        let below = usize::try_from(height.0).unwrap();
+        let below = self.count_up_to(height);
         let blocks = self.blocks.iter().skip(below).take(most);
         blocks.map_while(Clone::clone).collect()
     }
@@ -266,7 +281,7 @@ impl Chain {
 
     /// Drops the blocks below a height, except for those that begin epochs.
     pub(crate) fn drop_below(&mut self, height: Height) {
-        let kept = usize::try_from(height.0).unwrap();
+        let kept = self.count_up_to(height);
         for block in self.blocks.iter_mut().take(kept.saturating_sub(1)) {
             *block = block.take().filter(Stored::begins_epoch);
         }
@@ -275,9 +290,9 @@ impl Chain {
 
     /// Loses the last blocks of a chain that began with `n` validators and holds every block.
     pub(crate) fn lose_tail(&mut self, n: usize, count: u64) {
-        let kept = usize::try_from(self.height().0.saturating_sub(count)).unwrap();
-        let whole = std::mem::replace(self, Self::new(n, self.rule));
-        for stored in whole.above(Height(0), kept) {
+        let kept = self.count_up_to(Height(self.height().0.saturating_sub(count)));
+        let whole = std::mem::replace(self, Self::new(self.origin, n, self.rule));
+        for stored in whole.above(whole.origin.height(), kept) {
             for signed in &stored.ahead {
                 if signed.record.number > self.set.epoch() {
                     self.enter(signed);
@@ -289,7 +304,8 @@ impl Chain {
 
     fn find_oldest(&mut self) {
         let lacks = self.blocks.iter().rposition(Option::is_none);
-        self.oldest = Height(lacks.map_or(1, |place| place as u64 + 2));
+        self.oldest =
+            Height(self.origin.first_block().0 + lacks.map_or(0, |place| place as u64 + 1));
     }
 
     /// Returns the result of executing a block.

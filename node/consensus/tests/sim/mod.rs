@@ -1,6 +1,6 @@
 //! A seeded simulator that runs the real driver.
 //!
-//! Everything that can differ between two runs comes from one seed: the faults, the network, the byzantine nodes, the
+//! Everything that can differ between two runs comes from one seed: the origin, the faults, the network, the byzantine nodes, the
 //! clocks. Each run has a period of faults, then all of them are lifted and every honest node must add blocks again.
 //! A failure prints the seed that replays it.
 
@@ -36,6 +36,7 @@ use std::{
     time::Instant,
 };
 
+use axolotl_common::{Height, Origin, origin::MAX_ORIGIN};
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -73,6 +74,16 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
         copying: None,
         traced: false,
     }
+}
+
+/// Returns the origin of a run. It has a generator of its own, so that it does not shift the other draws.
+fn random_origin(seed: u64) -> Origin {
+    const WIDE: u64 = 1 << 32;
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0041_6140);
+    // The third kind crosses 2^32 during the run.
+    let kinds = [0..=0, 1..=1_000, WIDE - 20..=WIDE, WIDE..=MAX_ORIGIN];
+    let heights = kinds.choose(&mut rng).unwrap().clone();
+    Origin::at(Height(rng.random_range(heights)))
 }
 
 /// A run of `n` validators without faults, with one leader throughout.
@@ -142,7 +153,7 @@ pub(crate) fn run_seeds(n: usize, byzantine: usize, default: u64) {
     for seed in &seeds {
         match run(random_setup(*seed, n, byzantine)) {
             Ok(outcome) => {
-                blocks += outcome.height.0;
+                blocks += outcome.blocks;
                 late += outcome.late_rounds;
                 caught += outcome.misbehaviours;
                 changed += usize::from(outcome.epochs > 0);

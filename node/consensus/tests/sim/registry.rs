@@ -7,6 +7,7 @@ use std::{
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
+    Origin,
     genesis::{GenesisTemplate, Timing},
     recovery::Ballot,
     registry_api::Heartbeat,
@@ -48,11 +49,13 @@ pub(crate) struct Store {
 
 impl Store {
     /// Returns the store of a registry that formed the genesis of `n` nodes.
-    pub(crate) fn new(n: usize) -> Self {
+    pub(crate) fn new(origin: Origin, n: usize) -> Self {
+        let mut document = document().value().clone();
+        document["number"] = origin.height().0.into();
         let genesis = StoredGenesis {
-            document: document().value().clone(),
-            hash: None,
-            record: genesis_record(n).sign(&chain_ref(), &authority()),
+            document,
+            hash: Some(chain_ref().genesis),
+            record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
         };
         Self {
             stored: Stored {

@@ -144,7 +144,7 @@ impl Runner {
             key: signing_key,
             volume: parts.volume,
             timing: axolotl.timing.clone(),
-            terms: Terms::from(axolotl),
+            terms: Terms::from(&spec.genesis),
             max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
             incarnation: parts.incarnation,
             summary,

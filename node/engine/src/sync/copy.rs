@@ -16,7 +16,7 @@ use axolotl_chain::{
     Chain, CopyFault, EpochSurvey, EpochWalk, Lineage, RawBlock, SnapshotAnswer, SnapshotRequest,
     StateCopy, UnfinishedCopy,
 };
-use axolotl_common::{Epoch, Height, PublicKey};
+use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::snapshot::{PartRequest, Progress};
 use axolotl_network::{Fault, Network, RequestError, limits::MAX_SYNC_BLOCKS};
 use borsh::BorshDeserialize;
@@ -65,10 +65,10 @@ const LAG: u64 = 20_000;
 
 impl SyncMode {
     /// Returns whether a node at `tip` copies the state of a chain that stands at `target`.
-    pub(super) fn copies(self, tip: u64, target: u64) -> bool {
+    pub(super) fn copies(self, origin: Origin, tip: u64, target: u64) -> bool {
         let least = match self {
             Self::Full => return false,
-            Self::Auto if tip == 0 => FRESH_LAG,
+            Self::Auto if tip == origin.height().0 => FRESH_LAG,
             Self::Auto => LAG,
             Self::Snapshot => super::state::LAG_AT_ONCE,
         };
@@ -307,7 +307,7 @@ impl Copier {
         if height >= served {
             return Err(Failure::NotAhead);
         }
-        if height == Height(0) {
+        if height == self.chain.origin().height() {
             return Ok(());
         }
         let blocks = source.blocks(height, 1).await?;

@@ -275,7 +275,7 @@ pub fn start(
         network,
         applier,
         state: match &copier {
-            Some(copier) => State::new(tip).copying(copier.mode),
+            Some(copier) => State::new(tip).copying(copier.mode, copier.chain.origin()),
             None => State::new(tip),
         },
         copier,

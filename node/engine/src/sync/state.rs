@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{Height, PublicKey};
+use axolotl_common::{Height, Origin, PublicKey};
 use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES};
 
 use super::{
@@ -153,6 +153,7 @@ pub(crate) struct State {
     refreshed: Option<Duration>,
     active: bool,
     mode: SyncMode,
+    origin: Origin,
     /// Whether the chain has no state: it takes over that of a peer however few blocks it lacks, and executes none before.
     lacks_state: bool,
     /// Whether the state of a peer is being copied.
@@ -176,6 +177,7 @@ impl State {
             refreshed: None,
             active: false,
             mode: SyncMode::Full,
+            origin: Origin::ZERO,
             lacks_state: false,
             copying: false,
             without_state: BTreeSet::new(),
@@ -185,8 +187,8 @@ impl State {
     }
 
     /// Lets it copy the state of peers.
-    pub(crate) fn copying(mut self, mode: SyncMode) -> Self {
-        self.mode = mode;
+    pub(crate) fn copying(mut self, mode: SyncMode, origin: Origin) -> Self {
+        (self.mode, self.origin) = (mode, origin);
         self
     }
 
@@ -446,7 +448,7 @@ impl State {
     /// Returns whether this node copies the state of a chain that stands at a height.
     fn copies(&self, height: u64) -> bool {
         let needs_any = self.lacks_state && self.mode != SyncMode::Full && height > self.tip;
-        needs_any || self.mode.copies(self.tip, height)
+        needs_any || self.mode.copies(self.origin, self.tip, height)
     }
 
     /// Copies the state instead of fetching blocks, if the node is far behind or no peer has the next block any more.

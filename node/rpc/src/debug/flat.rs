@@ -87,7 +87,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam) -> Answer {
         return rpc.json(&Value::Null);
     };
     let mut list = FlatList::begin(rpc)?;
-    if stored.block.header.number > 0 {
+    if stored.block.header.number > rpc.origin_height() {
         let before = Before::of(rpc, &stored, None)?;
         let options = options();
         before.trace(rpc, &options, &options.deadline(rpc), 0, |_, trace| {
@@ -162,6 +162,7 @@ impl Filter {
         if to > head {
             return wrong("block range extends beyond current head block");
         }
+        rpc.check_origin(from)?;
         Ok((from, to))
     }
 
@@ -174,7 +175,7 @@ impl Filter {
         // One for all blocks: the call as a whole pauses for half of its timeout at most.
         let deadline = options.deadline(rpc);
         let mut list = FlatList::begin(rpc)?;
-        for height in from.max(1)..=to {
+        for height in from.max(rpc.origin_height() + 1)..=to {
             rpc.call_deadline.check()?;
             if list.count >= self.count {
                 break;

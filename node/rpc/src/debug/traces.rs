@@ -150,7 +150,7 @@ impl Before {
         reexec: Option<&Count>,
     ) -> Result<Self, RpcError> {
         let height = stored.block.header.number;
-        let parent = height.checked_sub(1);
+        let parent = (height > rpc.origin_height()).then(|| height - 1);
         let parent = parent.ok_or_else(|| RpcError::server("genesis is not traceable".into()))?;
         let view = rpc.view(BlockParam::Number(parent)).map_err(|mut error| {
             let reexec = reexec.map_or(DEFAULT_REEXEC, |Count(blocks)| *blocks);

@@ -106,16 +106,17 @@ struct Window {
 pub(crate) fn capabilities(rpc: &RpcCall) -> Answer {
     let head = rpc.chain().head();
     let number = head.header.number;
+    let origin = rpc.chain().origin();
     let since = |oldest: Height| Kept {
         disabled: false,
         oldest_block: U64::from(oldest.0),
-        delete_strategy: (oldest > Height(0)).then(|| Window {
+        delete_strategy: (oldest > origin.height()).then(|| Window {
             retention_blocks: U64::from(number.saturating_sub(oldest.0) + 1),
         }),
     };
-    // The genesis is always there, so a log that starts at block 1 is complete.
+    // The genesis is always there, so a log that starts right above it is complete.
     let blocks = since(match rpc.chain().oldest_block() {
-        Height(1) => Height(0),
+        oldest if origin.holds_all(oldest) => origin.height(),
         oldest => oldest,
     });
     let state = since(rpc.chain().oldest_state());

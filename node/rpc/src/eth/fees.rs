@@ -124,7 +124,8 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     }
     let newest = head.header.number;
     let (mut used, mut room, mut tips) = (0_u128, 0_u128, Vec::new());
-    for height in newest.saturating_sub(SAMPLE_BLOCKS - 1)..=newest {
+    let oldest = newest.saturating_sub(SAMPLE_BLOCKS - 1);
+    for height in oldest.max(rpc.origin_height())..=newest {
         let Some(stored) = rpc.block_at(height)? else {
             continue;
         };
@@ -204,7 +205,7 @@ impl History {
             }
             block => rpc.height(block)?.ok_or_else(|| unknown_block(block))?,
         };
-        let count = self.count.min(newest + 1);
+        let count = self.count.min(newest + 1 - rpc.origin_height());
         let mut history = FeeHistory::default();
         if count == 0 {
             return rpc.json(&history);

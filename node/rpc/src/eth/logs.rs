@@ -6,7 +6,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use axolotl_chain::LogTerm;
 use axolotl_common::Height;
-use axolotl_jsonrpc::log_query::{Blocks, LogQuery};
+use axolotl_jsonrpc::log_query::{Blocks, LogQuery, NARROW, too_many_bytes, too_many_logs};
 
 use crate::{
     Answer,
@@ -27,8 +27,6 @@ const INDEX_STEP: u64 = 1 << 16;
 /// A poll starts no further block once it fills one of this many shares of a response: clients poll several filters in
 /// one batch.
 const PAGES_PER_RESPONSE: usize = 4;
-/// graph-node and Ponder retry with fewer blocks when an error has this phrase.
-const NARROW: &str = "block range too large";
 
 /// `eth_getLogs`, `eth_getFilterLogs`.
 pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
@@ -78,6 +76,7 @@ pub(crate) fn page(
     from: u64,
     to: u64,
 ) -> Result<(AnswerBuffer, u64), RpcError> {
+    rpc.check_origin(from)?;
     let mut search = Search::new(rpc, query, from)?;
     let limit = search.run(to, rpc.limits().max_response_bytes / PAGES_PER_RESPONSE)?;
     let next = search.next;
@@ -210,10 +209,7 @@ impl<'a> Search<'a> {
             SearchLimit::Time => RpcError::timeout(format!(
                 "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
             )),
-            SearchLimit::Results => RpcError::limit(format!(
-                "query returned more than {} results; {NARROW} (RPC_MAX_LOGS)",
-                limits.max_logs
-            )),
+            SearchLimit::Results => too_many_logs(limits.max_logs),
             SearchLimit::Response if self.next == self.from && is_first_call => RpcError::new(
                 ErrorKind::ResponseTooLarge,
                 format!(
@@ -222,10 +218,7 @@ impl<'a> Search<'a> {
                     self.next
                 ),
             ),
-            // FireFly's listeners halve their page on `Response size is larger than.*limit`.
-            SearchLimit::Response => RpcError::limit(format!(
-                "Response size is larger than the {mib} MiB limit; {NARROW} (RPC_MAX_ANSWER_MIB)"
-            )),
+            SearchLimit::Response => too_many_bytes(limits.max_response_bytes),
             SearchLimit::Budget if self.next == self.from => {
                 RpcError::limit(format!("{busy}; try again"))
             }
@@ -250,10 +243,12 @@ fn terms(query: &LogQuery) -> Vec<Vec<LogTerm>> {
 /// Refuses a search of blocks that this node lacks. The index lacks them too, so that the answer would be incomplete
 /// without a sign of it.
 fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
-    // Block 0 has no logs.
-    let from = from.max(1);
+    rpc.check_origin(from)?;
+    let origin = rpc.chain().origin();
+    // The genesis block has no logs.
+    let from = from.max(origin.first_block().0);
     let Height(oldest) = rpc.chain().oldest_block();
-    if from > to || from > oldest || oldest <= 1 {
+    if from > to || from > oldest || origin.holds_all(Height(oldest)) {
         return Ok(());
     }
     // A single one may be there: blocks that change the validators stay.

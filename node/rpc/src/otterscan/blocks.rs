@@ -37,7 +37,7 @@ fn summary(stored: &StoredBlock) -> Value {
 /// Returns the ether that a block created; an empty object where only a pruned state would tell.
 fn issuance(rpc: &RpcCall, height: Height) -> Result<Value, RpcError> {
     let (spec, head) = (rpc.chain().spec(), rpc.state(BlockParam::Latest)?);
-    let reward = if height == Height(0) {
+    let reward = if height == spec.origin().height() {
         0
     } else if !has_params_record(&*head).map_err(RpcError::internal)? {
         spec.genesis_params().block_reward.0

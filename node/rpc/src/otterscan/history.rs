@@ -22,9 +22,6 @@ use crate::{
     params::{AddressParam, Count, Params},
 };
 
-/// The first block that can hold a transaction.
-pub(super) const FIRST_BLOCK: u64 = 1;
-
 /// Reads the index for a range of blocks.
 pub(super) fn in_blocks(
     rpc: &Rpc,
@@ -79,11 +76,11 @@ impl Search {
     /// Returns the blocks of the page, and whether the history ends with them.
     fn blocks(&self, rpc: &Rpc) -> Result<(Range<u64>, bool), RpcError> {
         let find = |blocks, most| in_blocks(rpc, &self.address, blocks, self.order, most);
-        let end = rpc.head_height() + 1;
+        let (first, end) = (rpc.origin_height() + 1, rpc.head_height() + 1);
         let all = match (self.order, self.cursor) {
-            (_, 0) => FIRST_BLOCK..end,
-            (Order::NewestFirst, cursor) => FIRST_BLOCK..cursor.min(end),
-            (Order::OldestFirst, cursor) => cursor.saturating_add(1)..end,
+            (_, 0) => first..end,
+            (Order::NewestFirst, cursor) => first..cursor.min(end),
+            (Order::OldestFirst, cursor) => cursor.saturating_add(1).max(first)..end,
         };
         let found = find(all.clone(), self.size)?;
         let (page, rest) = match (found.places.get(self.size - 1), self.order) {

@@ -15,7 +15,7 @@ use axolotl_ledger::Account;
 
 use super::{
     calls::{internal_operations, replay},
-    history::{FIRST_BLOCK, in_blocks, not_indexed},
+    history::{in_blocks, not_indexed},
 };
 use crate::{call::RpcCall, error::RpcError, params::BlockParam, state::account_in};
 
@@ -55,7 +55,7 @@ fn since(
 ) -> Result<Since, RpcError> {
     let chain = rpc.chain();
     let mut oldest = chain.oldest_state().0;
-    if chain.oldest_block().0 > FIRST_BLOCK {
+    if !chain.origin().holds_all(chain.oldest_block()) {
         oldest = oldest.max(chain.oldest_block().0);
     }
     let mut open = oldest..head;
@@ -94,8 +94,10 @@ pub(crate) fn sent(rpc: &RpcCall, sender: Address, nonce: u64) -> Result<Option<
             let found = sent_in(&stored, sender).find(|(used, _)| *used == nonce);
             Ok(found.map(|(_, hash)| hash))
         }
-        Since::AtLatest(0) => Ok(None),
-        Since::AtLatest(height) => sent_by_index(rpc, sender, nonce, FIRST_BLOCK..height + 1),
+        Since::AtLatest(height) if height == rpc.origin_height() => Ok(None),
+        Since::AtLatest(height) => {
+            sent_by_index(rpc, sender, nonce, rpc.origin_height() + 1..height + 1)
+        }
     }
 }
 
@@ -178,7 +180,7 @@ pub(crate) fn creator(
                 None => created_by_contract(rpc, &stored, contract),
             }
         }
-        Since::AtLatest(0) => Ok(None),
+        Since::AtLatest(height) if height == rpc.origin_height() => Ok(None),
         Since::AtLatest(height) => deployed_by_index(rpc, contract, height).map(Some),
     }
 }
@@ -223,7 +225,7 @@ fn deployed_by_index(
     contract: Address,
     oldest: u64,
 ) -> Result<ContractCreator, RpcError> {
-    let blocks = FIRST_BLOCK..oldest + 1;
+    let blocks = rpc.origin_height() + 1..oldest + 1;
     let mut first = in_blocks(
         rpc,
         &contract,

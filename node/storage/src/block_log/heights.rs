@@ -8,25 +8,26 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use axolotl_common::Height;
+use axolotl_common::{Height, Origin};
 
 use crate::files::{At, FileError, read_if_there, sync_dir, write_atomic};
 
 const INDEX_MAGIC: [u8; 8] = *b"AXHEIGH1";
 const INDEX_HEADER_BYTES: u64 = 8;
 
-/// Positions by height, in a file.
+/// Positions by height, in a file whose first entry is that of the block above the origin.
 #[derive(Debug)]
 pub(super) struct HeightIndex {
     file: File,
     path: PathBuf,
+    origin: Origin,
     top: AtomicU64,
     oldest_file: PathBuf,
     oldest: AtomicU64,
 }
 
 impl HeightIndex {
-    pub(super) fn open(path: &Path) -> Result<Self, FileError> {
+    pub(super) fn open(path: &Path, origin: Origin) -> Result<Self, FileError> {
         let created = !path.exists();
         let file = OpenOptions::new()
             .read(true)
@@ -57,8 +58,9 @@ impl HeightIndex {
         Ok(Self {
             file,
             path: path.to_owned(),
-            top: AtomicU64::new(entries),
-            oldest: AtomicU64::new(read_oldest(&oldest_file)?),
+            origin,
+            top: AtomicU64::new(origin.height().0 + entries),
+            oldest: AtomicU64::new(read_oldest(&oldest_file, origin)?),
             oldest_file,
         })
     }
@@ -79,28 +81,33 @@ impl HeightIndex {
         Height(self.top.load(Ordering::Acquire))
     }
 
-    fn offset(height: Height) -> u64 {
-        INDEX_HEADER_BYTES + (height.0 - 1) * 8
+    /// Returns whether the index has an entry for this height, even an empty one.
+    pub(super) fn covers(&self, height: Height) -> bool {
+        (self.origin.first_block()..=self.top()).contains(&height)
+    }
+
+    fn offset(&self, height: Height) -> u64 {
+        INDEX_HEADER_BYTES + (height.0 - self.origin.first_block().0) * 8
     }
 
     pub(super) fn get(&self, height: Height) -> Result<Option<u64>, FileError> {
-        if height == Height(0) || height > self.top() {
+        if !self.covers(height) {
             return Ok(None);
         }
         let mut bytes = [0; 8];
         self.file
-            .read_exact_at(&mut bytes, Self::offset(height))
+            .read_exact_at(&mut bytes, self.offset(height))
             .at("read", &self.path)?;
         let position = u64::from_le_bytes(bytes);
         Ok((position != 0).then_some(position))
     }
 
     pub(super) fn set(&self, height: Height, position: u64) -> Result<(), FileError> {
-        if height == Height(0) || height.0 > u64::MAX / 16 {
+        if height <= self.origin.height() || height.0 > u64::MAX / 16 {
             return Ok(());
         }
         self.file
-            .write_all_at(&position.to_le_bytes(), Self::offset(height))
+            .write_all_at(&position.to_le_bytes(), self.offset(height))
             .at("write", &self.path)?;
         self.top.fetch_max(height.0, Ordering::AcqRel);
         Ok(())
@@ -109,7 +116,7 @@ impl HeightIndex {
     pub(super) fn truncate(&self, top: Height) -> Result<(), FileError> {
         if self.top() > top {
             self.file
-                .set_len(INDEX_HEADER_BYTES + top.0 * 8)
+                .set_len(self.offset(top.next()))
                 .at("cut", &self.path)?;
             self.top.store(top.0, Ordering::Release);
         }
@@ -122,9 +129,9 @@ impl HeightIndex {
 }
 
 /// Reads the lowest height that was not dropped.
-fn read_oldest(path: &Path) -> Result<u64, FileError> {
+fn read_oldest(path: &Path, origin: Origin) -> Result<u64, FileError> {
     let Some(bytes) = read_if_there(path, 32)? else {
-        return Ok(1);
+        return Ok(origin.first_block().0);
     };
     let height = std::str::from_utf8(&bytes)
         .ok()

@@ -53,7 +53,7 @@ fn check(log: &BlockLog, height: u64) {
 }
 
 fn open(dir: &Path, checkpoint: u64, position: u64) -> (BlockLog, BlockLogReport) {
-    BlockLog::open(dir, SMALL, Height(checkpoint), position).unwrap()
+    BlockLog::open(dir, SMALL, Origin::ZERO, Height(checkpoint), position).unwrap()
 }
 
 /// Forty blocks, each synced. Gives the end of the log after each.

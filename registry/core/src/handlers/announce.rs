@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Epoch, Height, NodeId,
+    Epoch, NodeId,
     registry_api::{Coded, NodeState},
 };
 
@@ -178,7 +178,7 @@ pub(crate) fn find_leader(state: &State, now: Now) -> Option<NodeId> {
         .filter(|(at, beat)| in_time(at) && beat.leader.is_some())
         .max_by_key(|(at, beat)| (beat.height, *at));
     match newest {
-        Some((_, beat)) if beat.height > Height(0) => {
+        Some((_, beat)) if beat.height > chain.document.origin().height() => {
             state.nodes.labels().get(beat.leader.as_ref()?).cloned()
         }
         _ => {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use axolotl_common::Height;
-
 use crate::{progress::HeadReports, state::State, types::effect::Output};
 
 /// Notes whether blocks have stopped or resumed.
@@ -37,10 +35,12 @@ pub(crate) fn review(state: &mut State, out: &mut Output) {
         .in_force
         .empty_block_interval_ms;
     let limit = chain.document.axolotl().timing.halted_after(idle_ms);
+    let origin = chain.document.origin();
     let seen = HeadReports {
+        origin,
         epoch: set.epoch(),
         head,
-        is_heard: reported > Height(0),
+        is_heard: reported > origin.height(),
         has_quorum_started: started.count() >= set.quorum(),
         decided: ages.min(),
         interval: timings.heartbeat_interval,

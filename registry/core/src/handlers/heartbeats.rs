@@ -27,7 +27,7 @@ pub(crate) fn heartbeat(
     now: Now,
     wall_ms: u64,
     key: &PublicKey,
-    beat: Heartbeat,
+    mut beat: Heartbeat,
 ) -> Result<(), Refusal> {
     let node = state.nodes.speaks_for(key, &beat.node_id)?;
     access::check_access(state, &node.record)?;
@@ -63,6 +63,8 @@ pub(crate) fn heartbeat(
             last,
         });
     }
+    // A node without a chain reports 0. Lags and rates must not count the heights below the origin.
+    beat.height = beat.height.max(state.membership.origin().height());
     let context = disk_context(state, node, &beat, now);
     let level = !beat.syncing && beat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
     let joins = state

@@ -379,6 +379,7 @@ impl Chain {
         Epochs {
             chain: self.document.chain(),
             sets: &self.sets,
+            origin: self.document.origin(),
             bases: &self.bases,
             in_force: self.validators.epoch(),
             planned: planned.last().or(first),

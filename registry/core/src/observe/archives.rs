@@ -1,7 +1,7 @@
 //! Archive nodes, which keep the state of every block. State sync cannot restore that, so the replacement of an archive
 //! replays the chain from the genesis.
 
-use axolotl_common::{Height, NodeId};
+use axolotl_common::NodeId;
 
 use crate::{
     planner::observed::{Candidate, Condition, Observed},
@@ -35,7 +35,7 @@ pub(crate) fn is_inherited(state: &State, observed: &Observed, replaced: &NodeId
     is_archive(state, replaced)
         && observed.recovering.is_none()
         && observed.voting() >= observed.quorum_now()
-        && beats.any(|(_, beat)| beat.oldest <= Height(1))
+        && beats.any(|(_, beat)| state.membership.origin().holds_all(beat.oldest))
 }
 
 /// Keeps ordinary standbys from the only vacant seat if that is an archive's, and an archive can be had.

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use axolotl_common::Height;
-
 use super::{fences, refusals};
 use crate::{Now, planner::permits::Brake, state::State, types::reason::Fence};
 
@@ -28,7 +26,7 @@ pub(crate) fn brakes(state: &State, fence: Option<Fence>, now: Now) -> Vec<Brake
     let returns_until = returns_until.filter(|_| state.rules.spare_nodes > 0);
     let awaits_block = state.membership.chain().is_some_and(|chain| {
         let head = state.head(now);
-        head == Height(0) || chain.awaits_first_block(head)
+        head == chain.document.origin().height() || chain.awaits_first_block(head)
     });
     let brakes = [
         fenced,

@@ -15,7 +15,7 @@
 //! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
 
 use axolotl_common::{
-    Height, NodeId, PublicKey,
+    NodeId, PublicKey,
     registry_api::{Heartbeat, KeptDataStatus, NodeState},
 };
 
@@ -47,7 +47,9 @@ pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -
     let beat = node.and_then(|node| node.live.beat.as_ref());
     // A node that this process never heard may hold every block, also if it never voted: the last process may have ended
     // between stopping the node and noting what is left of it.
-    let is_unheard = node.is_some() && (voted || beat.is_none()) && reported == Height(0);
+    let is_unheard = node.is_some()
+        && (voted || beat.is_none())
+        && reported <= state.membership.origin().height();
     let why = state
         .fleet
         .managed()
@@ -127,6 +129,7 @@ fn open_matter(state: &State, verdicts: &Verdicts, now: Now) -> Option<KeptFor> 
 /// Returns why too few living nodes hold the blocks of removed data, if so.
 fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<KeptFor> {
     let needed = history::copies_needed(state);
+    let origin = state.membership.origin();
     let holds = |(label, node): &(&NodeId, &Node)| {
         let verdict = verdicts.get(*label);
         let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
@@ -134,8 +137,8 @@ fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<Kep
         let counts = lives && !node.has_lost_data() && state.may_validate(&node.record);
         let counts = counts && !full_copies::may_prune(state, node);
         let beat = node.live.beat.as_ref();
-        // Block 0 is the genesis, which nobody has to fetch.
-        let oldest = data.oldest.max(Height(1));
+        // Nobody has to fetch the genesis block.
+        let oldest = data.oldest.max(origin.first_block());
         let has_old = |beat: &Heartbeat| beat.oldest <= oldest || mutant!(LastCopyErased);
         let has_all = |beat: &Heartbeat| beat.height >= data.head && has_old(beat);
         counts && beat.is_some_and(|(_, beat)| has_all(beat) && !beat.syncing)
@@ -145,7 +148,7 @@ fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<Kep
         return Some(KeptFor::LastArchive);
     }
     let have = holders().count();
-    let is_few = data.head > Height(0) && have < needed && !mutant!(HistoryErased);
+    let is_few = data.head > origin.height() && have < needed && !mutant!(HistoryErased);
     is_few.then_some(KeptFor::FewCopies { have, needed })
 }
 

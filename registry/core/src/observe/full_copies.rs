@@ -78,11 +78,14 @@ fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
     verdict.is_some_and(|verdict| verdict.state == state)
 }
 
-/// Whether a trusted node reports that it holds block 1. Otherwise no full copy could ever become complete.
+/// Whether a trusted node reports that it holds the first block. Otherwise no full copy could ever become complete.
 pub(crate) fn is_first_block_held(state: &State) -> bool {
+    let origin = state.membership.origin();
     state.nodes.all().values().any(|node| {
         let beat = node.live.beat.as_ref();
-        let holds = beat.is_some_and(|(_, beat)| (beat.oldest..=beat.height).contains(&Height(1)));
+        let holds = beat.is_some_and(|(_, beat)| {
+            origin.holds_all(beat.oldest) && beat.height > origin.height()
+        });
         holds && state.is_trusted(&node.record)
     })
 }
@@ -90,9 +93,9 @@ pub(crate) fn is_first_block_held(state: &State) -> bool {
 /// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
 fn has_room(state: &State, node: &Node, beat: &Heartbeat, now: Now) -> bool {
     // An archive's size includes old states, so it is a bound only for a node that has to backfill.
-    let is_comparable = |copy: &&Node| {
-        (!copy.record.archive || beat.oldest > Height(1)) && state.is_trusted(&copy.record)
-    };
+    let backfills = !state.membership.origin().holds_all(beat.oldest);
+    let is_comparable =
+        |copy: &&Node| (!copy.record.archive || backfills) && state.is_trusted(&copy.record);
     let copies = state.nodes.all().values().filter(is_comparable);
     let largest = copies.map(Node::full_copy_bytes).max().unwrap_or(0);
     let needed = largest.saturating_add(largest / MARGIN_PART);
@@ -168,8 +171,8 @@ pub(crate) fn complete<'a>(state: &'a State, verdicts: &Verdicts) -> Vec<(&'a No
         let history = beat.history?;
         let is_promised =
             history.full_copy || (node.record.full_copy && mutant!(PromiseNotAwaited));
-        // Block 0 is the genesis, which nobody has to fetch.
-        let holds_all = beat.oldest <= Height(1) || mutant!(PartialCopyCounts);
+        let holds_all =
+            state.membership.origin().holds_all(beat.oldest) || mutant!(PartialCopyCounts);
         let counts = is_promised
             && holds_all
             && !history.damaged

@@ -4,7 +4,7 @@
 //! than these are fetched, the last nodes that hold them are those that have just left. Their data is kept
 //! (`observe::expiry`), but a stopped node serves nobody: so they are stopped only once enough others hold the blocks.
 
-use axolotl_common::{Height, NodeId, registry_api::NodeState};
+use axolotl_common::{NodeId, registry_api::NodeState};
 
 use super::full_copies;
 use crate::{nodes::liveness::Verdicts, state::State};
@@ -26,11 +26,12 @@ pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts)
         return false;
     };
     let is_full_copy = own.record.full_copy && state.is_trusted(&own.record);
-    // Block 0 is the genesis, which nobody has to fetch.
+    let origin = state.membership.origin();
+    // Nobody has to fetch the genesis block.
     let oldest = match &own.live.beat {
-        Some((_, beat)) => beat.oldest.max(Height(1)),
+        Some((_, beat)) => beat.oldest.max(origin.first_block()),
         // A registry that has just started has no heartbeats.
-        None if is_full_copy => Height(1),
+        None if is_full_copy => origin.first_block(),
         None => return false,
     };
     let (mut copies, mut are_fetched) = (0, false);
@@ -55,6 +56,6 @@ pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts)
     // A single validator may be the only successor that there will ever be.
     let chain = state.membership.chain();
     let seats = chain.map_or(0, |chain| chain.validators.len());
-    let awaits_successor = is_full_copy && oldest == Height(1) && copies < seats;
+    let awaits_successor = is_full_copy && origin.holds_all(oldest) && copies < seats;
     (are_fetched || awaits_successor) && copies < copies_needed(state)
 }

@@ -169,7 +169,7 @@ pub(crate) fn seen_with<'a>(
             candidate: candidate.is_some_and(|c| c.member.is_some()),
             revoked: node.record.standing == Standing::Revoked,
             level: candidate.is_some_and(|c| c.stage == Stage::Ready),
-            height: beat.map(|beat| beat.height).unwrap_or_default(),
+            height: beat.map_or(state.membership.origin().height(), |beat| beat.height),
         };
         nodes.insert(node.record.public_key, facts);
     }
@@ -218,8 +218,13 @@ fn awaits_heartbeats(state: &State, observed: &Observed, now: Now) -> bool {
         Reason::NoHeartbeatYet,
     ]);
     let heard = observed.voting() + count(&[Reason::NotVotingYet, Reason::Syncing]);
+    let origin = state.membership.origin().height();
     let is_early = now < observed.rules.timings.unhealthy_after
-        || state.nodes.all().values().all(|node| node.live.head.0 == 0);
+        || state
+            .nodes
+            .all()
+            .values()
+            .all(|node| node.live.head <= origin);
     is_early && (1..=unheard).contains(&observed.quorum_now().saturating_sub(heard))
 }
 

@@ -2,6 +2,7 @@ mod backups;
 mod disks;
 mod handover;
 mod living;
+mod origin;
 mod spares;
 
 use std::time::Duration;
@@ -83,12 +84,18 @@ fn state(n: u8) -> State {
 }
 
 fn state_timed(n: u8, timing: &Timing) -> State {
+    state_at(0, n, timing)
+}
+
+fn state_at(origin: u64, n: u8, timing: &Timing) -> State {
     let validators: Vec<Member> = (1..=n).map(member).collect();
     let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
         "validators": validators, "authorityKey": key(99).public(), "timing": timing,
     }))
     .unwrap();
-    let document = GenesisDocument::from_value(dev_genesis(&axolotl, 1)).unwrap();
+    let mut genesis = dev_genesis(&axolotl, 1);
+    genesis["number"] = origin.into();
+    let document = GenesisDocument::from_value(genesis).unwrap();
     let record = document.epoch().sign(&document.chain(), &key(99));
     let mut state =
         State::restored(Stored::default(), &Rules::for_validators(n.into()), 0).unwrap();
@@ -111,7 +118,7 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         incarnation: 0,
         seq: now.as_millis() as u64,
         height: Height(height),
-        oldest: Height(1),
+        oldest: state.membership.origin().first_block(),
         epoch: Epoch(0),
         record: None,
         leader: None,

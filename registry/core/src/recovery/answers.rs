@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Epoch, EpochRecord, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
+    Epoch, EpochRecord, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::leaves_room,
     recovery::{
         Acknowledgement, Ballot, Handover, RegistryStart, SignedStatement, Statement,
@@ -369,8 +369,9 @@ fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result
         return Err(AnswerFault::SealJump);
     }
     let head = (statement.head, statement.head_hash);
-    // Without a certificate only a record of this authority makes a block final.
-    if statement.certificate.is_none() && head.0 > Height(0) && !epochs.bases.contains(&head) {
+    // Without a certificate only the genesis or a record of this authority makes a block final.
+    let is_genesis = statement.head == epochs.origin.height();
+    if statement.certificate.is_none() && !is_genesis && !epochs.bases.contains(&head) {
         return Err(AnswerFault::NotFinal);
     }
     Ok(statement.check(&epochs.chain, epochs.sets)?)

@@ -42,7 +42,7 @@ use axolotl_common::membership::RecordKind;
 use axolotl_common::recovery::is_binding;
 use axolotl_common::{
     Authorities, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, Height, Member, NodeId,
-    PublicKey, SignedRecord, ValidatorSet,
+    Origin, PublicKey, SignedRecord, ValidatorSet,
     recovery::{Acknowledgement, Ballot, Sets, SignedStatement},
     registry_api::Directive,
 };
@@ -81,6 +81,8 @@ pub const MAX_ANSWERING: usize = crate::MAX_NODES_KNOWN;
 pub struct Epochs<'a> {
     /// The chain.
     pub chain: ChainRef,
+    /// Height of the genesis block.
+    pub origin: Origin,
     /// The set of every record that was ever signed.
     pub sets: &'a Sets,
     /// Height and hash of every block that a record of this authority made final.

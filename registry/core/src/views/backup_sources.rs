@@ -1,7 +1,7 @@
 //! The nodes from which a backup may be taken.
 
 use axolotl_common::{
-    Height, NodeId, PublicKey,
+    NodeId, PublicKey,
     registry_api::{BackupSource, NodeState},
 };
 
@@ -34,7 +34,7 @@ pub(crate) fn sources(state: &State, now: Now) -> Vec<BackupSource> {
         Some(BackupSource {
             node: label,
             is_validator: state.membership.has_or_gets_seat(key),
-            oldest_block: beat.oldest.max(Height(1)),
+            oldest_block: beat.oldest.max(state.membership.origin().first_block()),
         })
     };
     // A chain that has lost its quorum needs a backup most.

@@ -293,11 +293,11 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         }),
         params: (state.membership.chain())
             .map(|chain| Box::new(params(state, chain, state.head(now)))),
+        origin: state.membership.origin(),
         height: nodes
             .values()
             .map(|node| node.height)
-            .max()
-            .unwrap_or_default(),
+            .fold(state.membership.origin().height(), Ord::max),
         leader: state.conduct.leader().cloned(),
         recovery: overview.recovery,
         registration: if state.rules.open_registration {

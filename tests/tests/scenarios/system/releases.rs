@@ -12,7 +12,7 @@ use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
 use axolotl_client::json_rpc::{JsonRpc, quantity};
 use axolotl_common::{
-    Height, NodeId,
+    Height, NodeId, Origin,
     registry_api::{ProposalState, RuntimeInfo, StatusResponse},
 };
 use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
@@ -428,7 +428,7 @@ async fn migrated_validators_remember_their_votes() -> anyhow::Result<()> {
         let mut voted = None;
         for node in VALIDATORS {
             let dir = home.data(node).join("blocks");
-            let open = || BlockLog::open(&dir, BLOCK_LOG_OPTIONS, Height(0), 0);
+            let open = || BlockLog::open(&dir, BLOCK_LOG_OPTIONS, Origin::ZERO, Height(0), 0);
             let (log, _) = open()?;
             let top = log.top();
             voted = Some(log.read(top)?.context("no block")?.header()?);

@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_archive::{Archive, ArchiveError, Catalog, Segment};
 use axolotl_chain::{Timeline, Timelines};
-use axolotl_common::{Hash, Height};
+use axolotl_common::{Hash, Height, Origin};
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -134,7 +134,7 @@ async fn an_older_base_outlasts_a_damaged_one_and_stands_in() {
     let retain = || {
         fixture
             .archive
-            .retain(&Timelines::default(), NonZeroUsize::MIN)
+            .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
     };
     let newest = fixture.catalog().bases[1].name();
     with_each_damage(&fixture, &newest, "key.age", |damage| {

@@ -4,7 +4,7 @@ use std::{fs, num::NonZeroUsize};
 
 use axolotl_archive::{Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError};
 use axolotl_chain::{Timeline, Timelines};
-use axolotl_common::{Hash, Height};
+use axolotl_common::{Hash, Height, Origin};
 
 use crate::{
     damage::{self, Damage::Missing, with_each_damage},
@@ -136,7 +136,7 @@ async fn a_damaged_base_does_not_count_and_goes_only_when_its_blocks_have_a_copy
         );
         fixture
             .archive
-            .retain(&Timelines::default(), NonZeroUsize::MIN)
+            .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
             .unwrap();
         assert!(fixture.path.join(bases[0].name()).exists());
     }

@@ -10,7 +10,7 @@ use std::{
 
 use axolotl_archive::{Base, Catalog, Expired, Segment};
 use axolotl_chain::{Holdings, Position, Timeline, Timelines};
-use axolotl_common::{Epoch, Hash, Height};
+use axolotl_common::{Epoch, Hash, Height, Origin, origin::MAX_ORIGIN};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -25,6 +25,7 @@ enum Mutant {
     RoutesFromNearestBase,
     RangesSpanGaps,
     ExpiresNothing,
+    IgnoresOrigin,
     ExpiresBelowPrunedBase,
     ExpiresAcrossGaps,
     ExpiresStraddlingSegments,
@@ -58,17 +59,24 @@ fn site_of(hash: Hash) -> usize {
 /// The original site, or a restored one. None ever stops.
 struct Site {
     line: Timelines,
-    /// The site that decided each block, by height.
+    origin: u64,
+    /// The site that decided each block, from the origin on.
     blocks: Vec<usize>,
 }
 
 impl Site {
+    fn first(&self) -> u64 {
+        self.origin + 1
+    }
+
     fn head(&self) -> u64 {
-        self.blocks.len() as u64 - 1
+        self.origin + self.blocks.len() as u64 - 1
     }
 
     fn author(&self, height: u64) -> Option<usize> {
-        self.blocks.get(height as usize).copied()
+        self.blocks
+            .get(height.checked_sub(self.origin)? as usize)
+            .copied()
     }
 
     fn finds_in(&self, segment: &Segment, height: u64) -> bool {
@@ -101,7 +109,7 @@ impl World {
     fn points(&self, site: &Site) -> BTreeMap<u64, Height> {
         let Catalog { bases, segments } = &self.catalog;
         let mut points = BTreeMap::<u64, Height>::new();
-        for height in 1..=site.head() {
+        for height in site.first()..=site.head() {
             let is_archived = segments
                 .iter()
                 .any(|segment| site.finds_in(segment, height));
@@ -170,9 +178,9 @@ impl World {
         let site = &mut self.sites[index];
         site.blocks
             .extend(vec![index; self.random.random_range(0..3)]);
-        let first = match self.catalog.resume(&site.line, Height(1)) {
+        let first = match self.catalog.resume(&site.line, Height(site.first())) {
             Some(route) if self.random.random_bool(0.7) => route.end().0 + 1,
-            _ => self.random.random_range(1..=site.head()),
+            _ => self.random.random_range(site.first()..=site.head()),
         };
         let Some(author) = site.author(first) else {
             return;
@@ -199,9 +207,9 @@ impl World {
             ownership: None,
         };
         let oldest_block = Height(if is_pruned {
-            self.random.random_range(1..=site.head())
+            self.random.random_range(site.first()..=site.head())
         } else {
-            1
+            site.first()
         });
         self.catalog.bases.push(Base {
             id: taken.to_string(),
@@ -216,7 +224,7 @@ impl World {
     /// Restores a site at any height, now and then under an epoch number that is taken.
     fn restore(&mut self, parent: usize) {
         let parent = &self.sites[parent];
-        let height = self.random.random_range(1..=parent.head());
+        let height = self.random.random_range(parent.first()..=parent.head());
         // A snapshot may hold the record above its block.
         let reach = height + u64::from(self.random.random_bool(0.5));
         let mut line = parent.line.clone();
@@ -229,22 +237,29 @@ impl World {
             first: Height(height + 1),
             adopts: None,
         });
-        let blocks = parent.blocks[..=height as usize].to_vec();
-        self.sites.push(Site { line, blocks });
+        let origin = parent.origin;
+        let blocks = parent.blocks[..=(height - origin) as usize].to_vec();
+        self.sites.push(Site {
+            line,
+            origin,
+            blocks,
+        });
     }
 
     fn expired(&self, site: usize, keep: usize, floor: u64) -> Expired {
         let mut seen = self.catalog.clone();
-        let line = &self.sites[site].line;
+        let (line, first) = (&self.sites[site].line, self.sites[site].first());
+        let mut origin = Origin::at(Height(self.sites[site].origin));
         match self.mutant {
+            Mutant::IgnoresOrigin => origin = Origin::ZERO,
             Mutant::ExpiresNothing => seen.bases.clear(),
             Mutant::ExpiresBelowPrunedBase => seen
                 .bases
                 .iter_mut()
-                .for_each(|base| base.holdings.oldest_block = Height(1)),
+                .for_each(|base| base.holdings.oldest_block = Height(first)),
             Mutant::ExpiresAcrossGaps => {
                 seen.segments
-                    .push(self.segment(site, line.current().first.0, 1_000));
+                    .push(self.segment(site, line.current().first.0, first + 1_000));
             }
             Mutant::ExpiresBelowLaterTimeline => {
                 seen.bases = self.bases(site);
@@ -253,13 +268,13 @@ impl World {
             }
             _ => {}
         }
-        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap());
+        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap(), origin);
         // The archiver decides on merged segments, which must come to the same.
         let mut merged = seen.clone();
         let mut listed = std::mem::take(&mut merged.segments);
         listed.sort_by_key(|segment| (segment.timeline, segment.last, segment.first));
         listed.into_iter().for_each(|segment| merged.merge(segment));
-        let of_merged = Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap());
+        let of_merged = Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap(), origin);
         let highest = |expired: &Expired| {
             expired
                 .segments
@@ -314,7 +329,7 @@ impl World {
         let may_keep_more = others.iter().any(|other| epoch(*other) >= epoch(site))
             || kept
                 .iter()
-                .any(|base| base.holdings.oldest_block > Height(1));
+                .any(|base| base.holdings.oldest_block.0 > self.sites[site].first());
         require(may_keep_more || left == kept, Violation::TooMuchKept)
     }
 
@@ -377,13 +392,22 @@ impl World {
 }
 
 fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    // Two of them let the chain outgrow 32 bits, and the padding of names.
+    let origins = [
+        0,
+        (1 << 32) - 9,
+        10_u64.pow(12) - 9,
+        random.random_range(1..=MAX_ORIGIN),
+    ];
     let mut world = World {
         sites: vec![Site {
             line: Timelines::default(),
+            origin: origins[(seed % 4) as usize],
             blocks: vec![0, 0],
         }],
         catalog: Catalog::default(),
-        random: ChaCha8Rng::seed_from_u64(seed),
+        random,
         mutant,
     };
     let pruning = [0.0, 0.5, 1.0][(seed % 3) as usize];
@@ -402,7 +426,11 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
             _ => world.write(site),
         }
         let site = &world.sites[any];
-        let target = Height(world.random.random_range(0..=site.head()));
+        let target = Height(
+            world
+                .random
+                .random_range(site.origin.saturating_sub(1)..=site.head()),
+        );
         world.check_route(site, target)?;
         world.check_route(site, Catalog::LATEST)?;
         world.check_ranges(site)?;
@@ -426,6 +454,7 @@ fn the_oracle_catches_each_mutant() {
         (Mutant::RoutesPastBranch, Violation::AbandonedBlock),
         (Mutant::RoutesFromNearestBase, Violation::WorseRoute),
         (Mutant::RangesSpanGaps, Violation::WrongRanges),
+        (Mutant::IgnoresOrigin, Violation::TooMuchKept),
         (Mutant::ExpiresNothing, Violation::TooMuchKept),
         (Mutant::ExpiresBelowPrunedBase, Violation::OnlyCopyLost),
         (Mutant::ExpiresAcrossGaps, Violation::OnlyCopyLost),

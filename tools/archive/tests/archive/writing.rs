@@ -5,7 +5,8 @@ use std::{fs, num::NonZeroUsize};
 use axolotl_archive::WriteError;
 use axolotl_chain::{Chain, FollowFault, RawBlock};
 use axolotl_common::{
-    BlockProof, Epoch, EpochRecord, Hash, Height, membership::RecordKind, recovery::restart_record,
+    BlockProof, Epoch, EpochRecord, Hash, Height, Origin, membership::RecordKind,
+    recovery::restart_record,
 };
 use axolotl_ledger::{ExecutedBlock, block::encode_record};
 
@@ -114,7 +115,7 @@ async fn a_restart_inside_a_segment_keeps_both_timelines() {
     fixture.put_base(old);
     fixture
         .archive
-        .retain(&line(old), NonZeroUsize::MIN)
+        .retain(&line(old), NonZeroUsize::MIN, Origin::ZERO)
         .unwrap();
     assert_eq!(fixture.segments(), [(0, 3, 8), (0, 9, 10), (512, 6, 7)]);
     fixture.restore(new, 7);
@@ -132,7 +133,7 @@ async fn a_writer_does_not_fetch_expired_blocks_again() {
     fixture.put_base(chain);
     fixture
         .archive
-        .retain(&line(chain), NonZeroUsize::MIN)
+        .retain(&line(chain), NonZeroUsize::MIN, Origin::ZERO)
         .unwrap();
     assert!(fixture.segments().is_empty());
     // The last base but one is now the parent timeline's.

@@ -5,7 +5,7 @@
 
 use axolotl_chain::{Holdings, Timeline, Timelines};
 use axolotl_common::{
-    Hash, Member, NodeId, PublicKey, Signature, VolumeId,
+    Hash, Member, NodeId, Origin, PublicKey, Signature, VolumeId,
     owners::{Charter, Owner, Ownership, Revocation},
 };
 
@@ -119,6 +119,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
                 oldest_block: Height(1),
                 position,
             },
+            origin: Origin::ZERO,
             is_running: false,
             has_votes: fate != NoVotes,
             log: None,

@@ -79,7 +79,8 @@ pub(crate) fn built(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) -> Execut
 /// Decides blocks up to a height by these votes.
 pub(crate) fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
     for height in chain.tip().header.number + 1..=to {
-        let block = built(chain, block_txs(height), Vec::new());
+        let txs = block_txs(chain.origin().blocks_up_to(Height(height)));
+        let block = built(chain, txs, Vec::new());
         let certificate = decided(chain, &block, voters);
         chain.append(block, certificate).unwrap();
         chain.publish().unwrap();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    ValidatorSet, VoteKind,
+    Origin, ValidatorSet, VoteKind,
     genesis::Timing,
     recovery::{Ballot, RegistryStart, StartId, Statement},
 };
@@ -27,6 +27,7 @@ pub(super) fn config(number: u8) -> Config {
         incarnation: 1,
         timing: Timing::default(),
         terms: Terms {
+            origin: Origin::ZERO,
             blocks: 1_000,
             min_blocks: None,
         },

@@ -25,7 +25,7 @@ const BACKFILL: Micros = 12_000_000;
 
 fn is_copy_below(node: &Node, below: Height) -> bool {
     let holds = |height| node.disk.chain.at(Height(height)).is_some();
-    node.disk.is_full_copy && (1..below.0).all(holds)
+    node.disk.is_full_copy && (node.disk.chain.origin.first_block().0..below.0).all(holds)
 }
 
 impl World {
@@ -105,7 +105,9 @@ impl World {
             Some((peer.key, other.disk.chain.oldest..=peer.height))
         });
         let is_full_copy = self.nodes[node].disk.is_full_copy;
-        let Some(permitted) = prunable_below(is_full_copy, below, copies, &held.collect()) else {
+        let Some(permitted) =
+            prunable_below(self.origin, is_full_copy, below, copies, &held.collect())
+        else {
             self.count("permit ignored");
             return Ok(());
         };
@@ -140,7 +142,7 @@ impl World {
 
     /// Returns whether there are enough complete full copies again, or no running node has the oldest blocks to make one from.
     pub(super) fn has_full_copies(&self, validators: usize) -> bool {
-        let has_all = |node: &&Node| node.running.is_some() && node.disk.chain.oldest == Height(1);
+        let has_all = |node: &&Node| node.running.is_some() && node.disk.chain.holds_all();
         let mut complete = self.nodes.iter().filter(has_all).peekable();
         !self.machine.has_budgets
             || complete.peek().is_none()

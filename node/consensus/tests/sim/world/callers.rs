@@ -309,7 +309,7 @@ impl World {
             incarnation: 1,
             seq: counter,
             height: height.unwrap_or_default(),
-            oldest: Height(1),
+            oldest: self.origin.first_block(),
             epoch: epoch.unwrap_or_default(),
             record: None,
             leader: None,

@@ -3,7 +3,7 @@
 //!
 //! Only the chain is taken over: the consensus log with the seal, the promises and the staged draft stay.
 
-use axolotl_common::{EpochRecord, Height, PublicKey};
+use axolotl_common::{EpochRecord, PublicKey};
 use rand::{Rng, seq::IndexedRandom};
 
 use super::{Event, World};
@@ -84,7 +84,7 @@ impl World {
 
     /// Lets a node that lacks older blocks fetch them after a while.
     pub(super) fn lack_blocks(&mut self, node: usize) {
-        let lacks = self.nodes[node].disk.chain.oldest > Height(1);
+        let lacks = !self.nodes[node].disk.chain.holds_all();
         if let Some(copying) = self.setup.copying.filter(|_| lacks) {
             let longest = copying.lacks_for;
             let (after, boot) = (
@@ -116,7 +116,7 @@ impl World {
             self.nodes[node].disk.chain.fill(&older);
             self.count("older blocks fetched");
         }
-        if self.nodes[node].disk.chain.oldest > Height(1) {
+        if !self.nodes[node].disk.chain.holds_all() {
             let boot = self.nodes[node].boot;
             self.after(PAUSE, Event::Backfill { node, boot });
         }
@@ -142,7 +142,7 @@ impl World {
     pub(super) fn count_copies(&mut self, record: &EpochRecord) {
         let lacks = |key: &PublicKey| {
             let mut nodes = self.nodes.iter();
-            nodes.any(|node| node.key.public() == *key && node.disk.chain.oldest > Height(1))
+            nodes.any(|node| node.key.public() == *key && !node.disk.chain.holds_all())
         };
         let handover = record.handover.as_deref();
         let statements = handover.iter().flat_map(|handover| &handover.statements);

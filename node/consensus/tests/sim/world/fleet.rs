@@ -304,7 +304,7 @@ impl World {
             self.broken("room", what)?;
         }
         while self.nodes.len() <= node {
-            let chain = Chain::new(self.setup.n, QuorumRule::Byzantine);
+            let chain = Chain::new(self.origin, self.setup.n, QuorumRule::Byzantine);
             self.nodes
                 .push(Node::new(self.nodes.len(), chain, None, 1.0));
         }

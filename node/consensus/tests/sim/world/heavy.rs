@@ -102,7 +102,9 @@ impl World {
                 .at(Height(*height))
                 .is_some_and(|stored| stored.block.extra > 0)
         };
-        let heights: Vec<u64> = (1..=chain.height().0).filter(is_heavy).collect();
+        let heights: Vec<u64> = (self.origin.first_block().0..=chain.height().0)
+            .filter(is_heavy)
+            .collect();
         let what = format!("heavy blocks at {heights:?}");
         if heights.is_empty() == are_decided {
             self.broken("heavy blocks", what)

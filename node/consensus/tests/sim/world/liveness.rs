@@ -181,7 +181,7 @@ impl World {
             .map(|node| node.disk.chain.height())
             .max()
             .unwrap();
-        if head > self.lasting.head.0 {
+        if head > self.lasting.head.0.max(self.origin.height()) {
             self.lasting.head = (head, self.now);
             // Validators that were replaced while they hung must fork nothing.
             for node in 0..self.nodes.len() {

@@ -25,7 +25,8 @@ impl World {
         }
         let seats = self.seat_rules(node);
         let timing = self.setup.plan.pacing.timing.clone();
-        let disk = self.nodes[node].boot(timing, self.setup.turns.terms(), seats, self.now);
+        let disk =
+            self.nodes[node].boot(timing, self.setup.turns.terms(self.origin), seats, self.now);
         let boot = self.nodes[node].boot;
         self.after(STATUS_EVERY, Event::Status { node, boot });
         self.after(0, Event::Wake { node, boot });

@@ -164,7 +164,7 @@ impl World {
         self.crash(node);
         let volume = ledger::new_volume(node);
         let rule = self.nodes[node].disk.chain.rule;
-        self.nodes[node].disk = Disk::new(Chain::new(self.setup.n, rule), volume);
+        self.nodes[node].disk = Disk::new(Chain::new(self.origin, self.setup.n, rule), volume);
         self.count("volume wiped");
     }
 

@@ -49,7 +49,7 @@ use std::{
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
-    CommitCertificate, Evidence, Hash, Height, PublicKey, SignedRecord,
+    CommitCertificate, Evidence, Hash, Height, Origin, PublicKey, SignedRecord,
     recovery::{Ballot, RegistryStart, SealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
@@ -75,6 +75,7 @@ use super::{
     machine::{Fleet, Machine},
     net::{Micros, Network},
     node::{Node, Reply},
+    random_origin,
     registry::{Process, Store},
 };
 
@@ -290,7 +291,8 @@ pub(crate) struct Setup {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) trace: String,
-    pub(crate) height: Height,
+    /// Number of blocks that the first node has above the origin.
+    pub(crate) blocks: u64,
     /// Blocks decided in a later round than the first.
     pub(crate) late_rounds: usize,
     pub(crate) misbehaviours: usize,
@@ -330,6 +332,7 @@ enum Phase {
 
 pub(crate) struct World {
     setup: Setup,
+    origin: Origin,
     rng: ChaCha8Rng,
     now: Micros,
     number: u64,
@@ -390,15 +393,17 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(setup: Setup) -> Self {
+        let origin = random_origin(setup.seed);
         let nodes = setup.n + setup.learners;
         let nodes = (0..nodes)
             .map(|number| {
                 let kind = setup.plan.actors.get(&number).copied();
-                let chain = Chain::new(setup.n, setup.plan.quorum);
+                let chain = Chain::new(origin, setup.n, setup.plan.quorum);
                 Node::new(number, chain, kind, setup.plan.drift[number])
             })
             .collect();
         let mut world = Self {
+            origin,
             rng: ChaCha8Rng::seed_from_u64(setup.seed),
             now: 0,
             number: 0,
@@ -412,7 +417,7 @@ impl World {
             submitted: BTreeSet::new(),
             record: None,
             registries: vec![None, None],
-            stores: vec![Store::new(setup.n), Store::new(setup.n)],
+            stores: vec![Store::new(origin, setup.n), Store::new(origin, setup.n)],
             replicas: Replicas::default(),
             late_calls: LateCalls::default(),
             damage: disks::Harm::default(),
@@ -454,6 +459,7 @@ impl World {
         if let Some(costs) = world.setup.plan.costs {
             world.net.delay = costs.delay;
         }
+        world.log(format_args!("the origin is {origin}"));
         world.found_owners();
         world.host_genesis();
         world.store_timing();
@@ -476,7 +482,7 @@ impl World {
         match self.run_to_end() {
             Ok(()) => Ok(Outcome {
                 cycles: self.cycles(),
-                height: self.nodes[0].disk.chain.height(),
+                blocks: self.origin.blocks_up_to(self.nodes[0].disk.chain.height()),
                 trace: self.trace,
                 late_rounds: self.late.len(),
                 misbehaviours: self.misbehaviours,

@@ -1,7 +1,7 @@
 //! The owners of the seats, and what a thief with the authority's key and one owner's key tries; see `sim/owners.rs`.
 
 use axolotl_common::{
-    Approval, Decision, EpochRecord, FaultModel, KeyPair, Member, SignedRecord,
+    Approval, Decision, EpochRecord, FaultModel, KeyPair, Member, Origin, SignedRecord,
     owners::{Endorsement, OwnedSeat, Owner, OwnerName, Ownership, Revocation, Tenure},
     registry_api::Directive,
 };
@@ -43,7 +43,7 @@ fn seat(owner: usize, tenure: Tenure) -> OwnedSeat {
     OwnedSeat { owner, tenure }
 }
 
-fn owned_genesis(n: usize, model: Option<FaultModel>) -> EpochRecord {
+fn owned_genesis(origin: Origin, n: usize, model: Option<FaultModel>) -> EpochRecord {
     let owner = |owner| Owner::new(name(owner), owner_key(owner).public());
     let mut ownership = Ownership {
         owners: (0..n).map(owner).collect(),
@@ -56,7 +56,7 @@ fn owned_genesis(n: usize, model: Option<FaultModel>) -> EpochRecord {
         .extend(model.is_none().then_some(revocation));
     EpochRecord {
         ownership: Some(Box::new(ownership)),
-        ..genesis_record(n)
+        ..genesis_record(origin, n)
     }
 }
 
@@ -103,7 +103,7 @@ impl World {
         if !self.setup.owned && charter.is_none() {
             return;
         }
-        let record = owned_genesis(n, charter);
+        let record = owned_genesis(self.origin, n, charter);
         for node in &mut self.nodes {
             node.disk.chain = Chain::of(record.clone(), self.setup.plan.quorum);
         }

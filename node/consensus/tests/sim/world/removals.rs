@@ -115,7 +115,7 @@ impl World {
                 && (oldest.0..=head.0).all(|height| other.disk.chain.at(Height(height)).is_some())
         };
         let (have, needed) = (self.nodes.iter().filter(holds).count(), 2.max(liars + 1));
-        if head > Height(0) && have < needed {
+        if head > self.origin.height() && have < needed {
             let what = format!("the data of {label} is removed, and {have} others hold its blocks");
             self.broken("history", what)?;
         }
@@ -129,7 +129,7 @@ impl World {
         self.crash(node);
         self.machine.hosted.remove(&node);
         self.machine.removed.insert(node);
-        let chain = Chain::new(self.setup.n, QuorumRule::Byzantine);
+        let chain = Chain::new(self.origin, self.setup.n, QuorumRule::Byzantine);
         self.nodes[node].disk = Disk::new(chain, ledger::new_volume(node));
     }
 }

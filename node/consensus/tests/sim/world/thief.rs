@@ -421,7 +421,10 @@ impl World {
         let records = [
             record(RecordKind::Forced, head),
             record(RecordKind::Restart, head),
-            record(RecordKind::Recovery, (Height(1), Hash([13; 32]))),
+            record(
+                RecordKind::Recovery,
+                (chain.origin.first_block(), Hash([13; 32])),
+            ),
             self.draft(node, 1 << 60, chain.set.members().to_vec()),
         ];
         let records = records.map(|record| Directive::EpochRecord {

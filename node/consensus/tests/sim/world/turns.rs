@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use axolotl_common::{Height, KeyPrefix, PublicKey};
+use axolotl_common::{Height, KeyPrefix, Origin, PublicKey};
 use axolotl_consensus::Terms;
 use rand::Rng;
 
@@ -34,8 +34,9 @@ impl Default for Turns {
 }
 
 impl Turns {
-    pub(crate) fn terms(&self) -> Terms {
+    pub(crate) fn terms(&self, origin: Origin) -> Terms {
         Terms {
+            origin,
             blocks: self.term,
             min_blocks: self.min_term,
         }
@@ -73,11 +74,11 @@ impl World {
         }
         let chain = &self.nodes[0].disk.chain;
         let cycle = self.setup.turns.term * self.setup.n as u64;
-        let complete = chain.height().next().0 / cycle;
+        let complete = self.origin.blocks_up_to(chain.height().next()) / cycle;
         let complete = usize::try_from(complete).unwrap();
         let mut cycles: Vec<BTreeMap<usize, u64>> = vec![BTreeMap::new(); complete];
         for (place, built) in cycles.iter_mut().enumerate() {
-            let first = place as u64 * cycle;
+            let first = self.origin.height().0 + place as u64 * cycle;
             let blocks = (first..first + cycle).filter_map(|height| chain.at(Height(height)));
             for stored in blocks {
                 let is_builder = |node: &&super::Node| node.key.public() == stored.block.builder;

@@ -8,11 +8,7 @@ use axolotl_consensus::{Admission, SignedHeartbeat, agent::Notice};
 use axolotl_registry_core::stored::Write;
 
 use super::{Event, World};
-use crate::sim::{
-    invariants::Violation,
-    ledger::{chain_ref, number_of},
-    net::Micros,
-};
+use crate::sim::{invariants::Violation, ledger::number_of, net::Micros};
 
 /// Interval at which a hostile peer repeats the last heartbeats of a validator that is down.
 const REPLAY_INTERVAL: Micros = 5_000_000;
@@ -26,7 +22,6 @@ impl World {
         for store in &mut self.stores {
             let genesis = store.stored.genesis.as_mut().unwrap();
             genesis.document["axolotl"]["timing"] = timing.clone();
-            genesis.hash = Some(chain_ref().genesis);
         }
     }
 
@@ -191,7 +186,7 @@ impl World {
                 )?;
             }
         }
-        let blocks = usize::try_from(chain.height().0).unwrap();
+        let blocks = chain.count_up_to(chain.height());
         self.tally.insert("idle blocks".into(), blocks);
         Ok(())
     }

@@ -119,7 +119,7 @@ impl Source {
     /// Checks that the chain of the peer begins with the genesis of this node, if the peer still has its first block. The first
     /// validators have signed that block, which names the hash of block 0 and so the root of its state.
     pub(super) async fn check_genesis(&self, spec: &Arc<ChainSpec>) -> Result<(), Failure> {
-        let Some(first) = self.blocks(Height(1), 1).await?.pop() else {
+        let Some(first) = self.blocks(spec.origin().first_block(), 1).await?.pop() else {
             return Ok(());
         };
         let first = RawBlock {

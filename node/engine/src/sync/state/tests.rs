@@ -483,7 +483,7 @@ fn blocks_are_asked_of_peers_that_hold_them() {
 
 /// A state that may copy, and what it does when a peer claims this height.
 fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (State, Vec<Action>) {
-    let mut state = State::new(Height(tip)).copying(mode);
+    let mut state = State::new(Height(tip)).copying(mode, Origin::ZERO);
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(claim)));
     (state, actions)
 }
@@ -563,7 +563,7 @@ fn without_a_state_it_asks_the_other_peers_and_then_fetches_blocks_for_a_while()
 #[test]
 fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
     for mode in [SyncMode::Auto, SyncMode::Full] {
-        let mut state = State::new(Height(0)).copying(mode);
+        let mut state = State::new(Height(0)).copying(mode, Origin::ZERO);
         state.step(ms(0), Input::Claim(peer(1), Height(0)));
         state.step(ms(0), Input::Oldest(peer(1), Height(50)));
         assert_eq!(state.step(ms(0), Input::Claim(peer(1), Height(100))), []);
@@ -580,7 +580,7 @@ fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
 
 #[test]
 fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_block_before() {
-    let mut state = State::new(Height(0)).copying(SyncMode::Auto);
+    let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
     state.note_state(true);
     assert!(state.status(ms(0)).syncing, "with nobody to ask, too");
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(20)));

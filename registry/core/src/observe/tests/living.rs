@@ -237,7 +237,7 @@ fn two_signatures_in_one_place_cost_the_seat_and_nothing_less_does() {
     assert!(!node.voting && !node.approved, "{node:?}");
 }
 
-fn kept(state: &mut State, change: impl FnOnce(&mut KeptData)) -> Option<KeptStep> {
+pub(super) fn kept(state: &mut State, change: impl FnOnce(&mut KeptData)) -> Option<KeptStep> {
     let mut data = KeptData {
         node: NodeId::numbered(7),
         voted: true,
@@ -270,6 +270,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         beat.oldest = Height(oldest);
         beat.catching_up = fetches.then_some(CatchUp::History {
             oldest: Height(oldest),
+            origin: axolotl_common::Origin::ZERO,
             left_s: None,
         });
     };

@@ -2,14 +2,17 @@
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
-    Epoch, Hash, Height, QuorumRule,
+    Epoch, Hash, Height, Origin, QuorumRule,
     membership::RecordKind,
     recovery::{Ballot, RegistryStart, StartId, fewest_survivors},
-    registry_api::RecoverRequest,
+    registry_api::{RecoverRequest, RecoveryAnswer, SealPreview},
 };
 
 use super::world::{World, public};
-use crate::{recovery::machine::Recovery, types::refusal::Refused};
+use crate::{
+    recovery::{Epochs, answers::AnswerFault, machine::Recovery},
+    types::refusal::Refused,
+};
 
 /// A world that has been whole for a while, and lost all but `s` validators; learners come up.
 pub(super) fn lost(n: u8, s: u8) -> World {
@@ -477,4 +480,35 @@ fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
         (&record.kind, record.handover.as_ref().unwrap().base),
         (&RecordKind::Forced, block)
     );
+}
+
+#[test]
+fn only_the_genesis_block_needs_no_certificate() {
+    const ORIGIN: u64 = 5 << 32;
+    let world = World::new(4);
+    let epochs = Epochs {
+        origin: Origin::at(Height(ORIGIN)),
+        ..world.epochs()
+    };
+    let ballot = Ballot {
+        start: world.memory.starts[0],
+        attempt: 1,
+    };
+    let faults = |head: u64| {
+        let mut statement = world.statement(1, ballot, Epoch(0));
+        statement.head = Height(head);
+        let answer = RecoveryAnswer {
+            survey: Some(Box::new(SealPreview {
+                statement,
+                veto: None,
+            })),
+            ..RecoveryAnswer::default()
+        };
+        let mut registry = world.registry.clone();
+        registry.take(&epochs, public(1), answer, None, world.now)
+    };
+    assert_eq!(faults(ORIGIN), []);
+    for head in [0, ORIGIN - 1, ORIGIN + 1] {
+        assert_eq!(faults(head), [AnswerFault::NotFinal], "{head}");
+    }
 }

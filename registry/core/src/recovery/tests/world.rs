@@ -9,7 +9,7 @@ use std::{
 use axolotl_common::FaultModel;
 use axolotl_common::{
     Authorities, ChainId, ChainRef, Epoch, EpochRecord, Hash, Height, KeyPair, Member, NodeId,
-    PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId, VoteKind,
+    Origin, PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId, VoteKind,
     membership::RecordKind,
     recovery::{
         Acknowledgement, Ballot, RegistryStart, Sets, StartId, StatedLock, Statement,
@@ -186,6 +186,7 @@ impl World {
     pub(super) fn epochs(&self) -> Epochs<'_> {
         Epochs {
             chain: CHAIN,
+            origin: Origin::ZERO,
             sets: &self.sets,
             bases: &self.bases,
             in_force: self.in_force,
@@ -252,7 +253,7 @@ impl World {
         }
     }
 
-    fn statement(&self, seed: u8, ballot: Ballot, sealed: Epoch) -> Statement {
+    pub(super) fn statement(&self, seed: u8, ballot: Ballot, sealed: Epoch) -> Statement {
         Statement {
             author: public(seed),
             volume: VolumeId([seed; 16]),
@@ -349,6 +350,7 @@ impl World {
         answer.locked = node.locked.clone();
         let epochs = Epochs {
             chain: CHAIN,
+            origin: Origin::ZERO,
             sets: &self.sets,
             bases: &self.bases,
             in_force: self.in_force,
