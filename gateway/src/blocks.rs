@@ -165,7 +165,7 @@ impl BlockReader {
         let reply = self
             .read("eth_getLogs", query.to_json(Blocks::Range(block, block)))
             .await?;
-        let (answer, _memory) = reply.collect(&self.memory).await?;
+        let answer = reply.collect(&self.memory).await?;
         for log in items(&answer).ok_or(EventError::Unavailable)?? {
             if after.is_none() || log_index(log) > after {
                 out.push(log)?;

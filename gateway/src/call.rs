@@ -78,6 +78,18 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Returns a call that the gateway makes in place of a client's.
+    pub(crate) fn new(id: &str, method: &str, params: &Value) -> Self {
+        let (text, params) = (request(id, method, params), params.to_string());
+        Self {
+            text,
+            id: Some(id.into()),
+            method: method.into(),
+            kind: Kind::of(method, &params).unwrap_or(Kind::Read),
+            params: params.into(),
+        }
+    }
+
     /// Reads a call, which is a slice of `body`.
     fn read(body: &Bytes, raw: &RawValue) -> Self {
         let envelope::Call { id, content } = envelope::Call::read(raw);

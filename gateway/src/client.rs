@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::{
-    Epoch, Hash, Height,
+    Epoch, Hash, Height, Origin,
     head_mark::{HEAD_HEADER, HeadMark},
     json,
     registry_api::NodeList,
@@ -36,7 +36,7 @@ use crate::{
 /// Connections to one node that are kept open while nobody uses them.
 const MAX_IDLE_CONNECTIONS: usize = 64;
 /// Such a connection is closed before the node does it, which is after 30 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time for one answer: a little more than a node gives a request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
 /// A node that does not answer within this is not called: together with the polling interval, a node that hangs is noticed after
@@ -56,6 +56,8 @@ struct NodeStatus {
     syncing: bool,
     #[serde(default)]
     oldest_block: Height,
+    #[serde(default)]
+    origin: Origin,
     /// Earlier releases do not say it.
     #[serde(default = "yes")]
     ready: bool,
@@ -172,6 +174,7 @@ pub(crate) struct Client {
     /// Set from disk, or by the first node that answers.
     genesis: OnceLock<Hash>,
     chain_id: OnceLock<u64>,
+    origin: OnceLock<Origin>,
 }
 
 impl Client {
@@ -193,6 +196,7 @@ impl Client {
             node_token,
             genesis: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
+            origin: OnceLock::new(),
         })
     }
 
@@ -204,6 +208,11 @@ impl Client {
     /// Returns the id of the chain; 0 until a node has answered.
     pub(crate) fn chain_id(&self) -> u64 {
         self.chain_id.get().copied().unwrap_or(0)
+    }
+
+    /// Returns the height at which the chain begins, once a node has answered.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        self.origin.get().copied()
     }
 
     fn post(&self, address: &str, body: Bytes) -> RequestBuilder {
@@ -322,8 +331,9 @@ impl Client {
             if let Some(id) = status.chain_id {
                 self.chain_id.get_or_init(|| id);
             }
+            self.origin.get_or_init(|| status.origin);
             node.lanes.set_open(lanes);
-            node.set_oldest(status.oldest_block);
+            node.set_oldest(status.oldest_block, status.origin);
             return Probe::Synced {
                 address: address.clone(),
                 head: HeadMark::new(&genesis, status.epoch, status.height),

@@ -17,11 +17,13 @@ use axolotl_service::{
 };
 use axolotl_settings::{
     Faults, Role, Service, Sources,
-    marks::{Chart, Input, NonEmpty, Security, Unused},
+    marks::{Chart, Input, NonEmpty, Secret, Security, Unused},
     path::is_pipe,
     value,
 };
 use clap::Args;
+
+use crate::history::{HistoryConfig, HistoryUrl};
 
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -67,6 +69,23 @@ pub struct GatewayArgs {
     )]
     #[arg(add = Unused::WIRING)]
     pub nodes: Vec<String>,
+    /// JSON-RPC URL of a frozen node of the chain that this one continues; it serves the blocks before the genesis.
+    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret)]
+    #[arg(value_parser = value::expecting("http://host:port or https://host/path", HistoryUrl::parse))]
+    pub history_url: Option<HistoryUrl>,
+    /// Maximum size in MiB of a response with data from HISTORY_URL.
+    #[arg(
+        long,
+        env = "RPC_MAX_ANSWER_MIB",
+        default_value = "32",
+        value_name = "MIB"
+    )]
+    #[arg(value_parser = value::within("a whole number", 1..=u16::MAX))]
+    pub rpc_max_answer_mib: u16,
+    /// Maximum number of logs in a response with data from HISTORY_URL; if unset, limited only by RPC_MAX_ANSWER_MIB.
+    #[arg(long, env = "RPC_MAX_LOGS", value_name = "COUNT")]
+    #[arg(value_parser = value::at_least(1_usize))]
+    pub rpc_max_logs: Option<usize>,
     /// Directory in which the gateway keeps its chain's genesis hash and node list across restarts; unset: in memory only.
     #[arg(long, env = "GATEWAY_DATA_DIR", value_name = "DIR")]
     #[arg(add = Unused::DIRECTORY, add = Chart(""))]
@@ -160,6 +179,7 @@ pub struct Config {
     /// The registry, if one is to be asked.
     pub(crate) registry: Option<RegistryUrls>,
     pub(crate) nodes: Vec<String>,
+    pub(crate) history: Option<HistoryConfig>,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) rpc_cors: Origins,
     pub(crate) access: RpcAccess,
@@ -209,6 +229,11 @@ impl Service for GatewayArgs {
             listen: SocketAddr::new(self.bind_addr, self.port),
             registry: self.registry_url.or(default),
             nodes: self.nodes,
+            history: self.history_url.map(|url| HistoryConfig {
+                url,
+                max_answer_bytes: usize::from(self.rpc_max_answer_mib) << 20,
+                max_logs: self.rpc_max_logs.unwrap_or(usize::MAX),
+            }),
             data_dir: self.data_dir,
             rpc_cors: self.rpc_cors,
             access: RpcAccess {

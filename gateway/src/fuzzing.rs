@@ -2,9 +2,10 @@
 
 use alloy_primitives::{Address, Bytes as Data};
 use alloy_rpc_types_eth::TransactionRequest;
+use axolotl_common::{Height, Origin};
 use bytes::Bytes;
 
-use super::{call::Calls, http::beneficiary, typed_data};
+use super::{call::Calls, history::plan::Plan, http::beneficiary, typed_data};
 
 /// Reads the body of a request and the parameters of its calls; `None` where it is left to a node.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
@@ -16,6 +17,7 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     for call in &calls {
         // Whatever the method is, clients send each kind of parameter to each reader.
         let _ = (typed_data::read(call), call.positional());
+        let _ = Plan::of(call, Origin::at(Height(1 << 32)));
         let _ = call.params::<(TransactionRequest,)>();
         let _ = call.params::<(Address, Data)>();
     }

@@ -38,6 +38,7 @@ use crate::{
     client::Client,
     config::{Config, DevAccounts},
     dev::{Accounts, Signer},
+    history::History,
     outbox,
     pending::{PendingFeed, PoolFilter},
     receipts::Receipts,
@@ -88,6 +89,7 @@ pub(crate) struct Shared {
     pub(crate) websockets: Arc<SocketPlaces>,
     pub(crate) blocks: Arc<BlockReader>,
     pub(crate) pending: Arc<PendingFeed>,
+    pub(crate) history: Option<Arc<History>>,
     pub(crate) warnings: watch::Sender<Vec<Warning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) closing: CancellationToken,
@@ -114,7 +116,7 @@ impl Deref for Gateway {
 }
 
 impl Gateway {
-    pub(crate) fn new(config: &Config, client: Client) -> Self {
+    pub(crate) fn new(config: &Config, client: Client) -> reqwest::Result<Self> {
         // A connection is two files: the client's, and one to a node.
         let total = share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS);
         let connections = Connections::new(ConnectionLimits {
@@ -138,6 +140,9 @@ impl Gateway {
             closing: closing.clone(),
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
+        let history = config.history.as_ref().map(|history| {
+            History::new(history, config.trust.clone(), Arc::clone(&connections)).map(Arc::new)
+        });
         let shared = Arc::new(Shared {
             origins: config.rpc_cors.clone(),
             access: config.access.clone(),
@@ -148,6 +153,7 @@ impl Gateway {
             receipts: Receipts::new(Arc::clone(&blocks), config.receipt_delay),
             blocks,
             pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
+            history: history.transpose()?,
             warnings: watch::Sender::default(),
             closing,
             filters: Filters::default(),
@@ -156,7 +162,7 @@ impl Gateway {
             dev_accounts: config.dev_accounts,
             connections,
         });
-        Self { shared, relay }
+        Ok(Self { shared, relay })
     }
 
     /// Returns the gateway for this request.
@@ -185,6 +191,13 @@ impl Gateway {
         by_client
             .filter(|mark| !shown.reaches(mark))
             .unwrap_or(shown)
+    }
+
+    /// Returns the old history, if a call may need it.
+    fn history_for(&self, call: &Call) -> Option<&History> {
+        self.history
+            .as_deref()
+            .filter(|_| History::concerns(&self.relay, call))
     }
 
     /// Answers a body.
@@ -226,6 +239,7 @@ impl Gateway {
                 let is_plain = |call: &Call| {
                     self.access.allows(&caller.grant, &call.method)
                         && call.kind.is_plain(is_recent, has_accounts, is_notified)
+                        && self.history_for(call).is_none()
                 };
                 if calls.iter().all(is_plain) {
                     let ids = calls.into_iter().filter_map(|call| call.id).collect();
@@ -238,7 +252,10 @@ impl Gateway {
                     }
                     return Reply::nothing();
                 }
-                let is_read = |call: &Call| matches!(call.kind, Kind::Read | Kind::History);
+                let is_read = |call: &Call| {
+                    matches!(call.kind, Kind::Read | Kind::History)
+                        || self.history_for(call).is_some()
+                };
                 let at_once = if calls.iter().all(is_read) {
                     READS_AT_ONCE
                 } else {
@@ -296,9 +313,24 @@ impl Gateway {
         {
             return Err(not_allowed(call));
         }
+        if let Some(history) = self.history_for(call) {
+            let usual = Box::pin(self.dispatch(call, caller, seen));
+            return Box::pin(history.answer(&self.relay, call, &seen, usual)).await;
+        }
+        self.dispatch(call, caller, seen).await
+    }
+
+    /// Passes an allowed call to the part that answers its kind.
+    async fn dispatch(
+        &self,
+        call: &Call,
+        caller: &Caller,
+        seen: HeadMark,
+    ) -> Result<Reply, Refused> {
         let (relay, id, subscriber) = (&self.relay, call.id.as_deref(), caller.subscriber.as_ref());
         let chain = RemoteChain {
             relay,
+            history: self.history.as_deref(),
             id: id.unwrap_or("null"),
             seen,
         };

@@ -7,6 +7,7 @@
 //! gateway                                   dispatches each call
 //! submit, batch, receipts, nonce_cache      sends and their receipts
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
+//! history                                   blocks below the origin, from a node of the old chain
 //! relay                                     routing and failover
 //! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
 //! nodes, sent, pin                          what is known of nodes, transactions and chain
@@ -38,6 +39,7 @@ mod dev;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
+mod history;
 mod http;
 mod merging;
 mod metrics;
@@ -63,5 +65,6 @@ mod watch;
 mod websocket;
 
 pub use config::{Config, DevAccounts, GatewayArgs};
+pub use history::HistoryUrl;
 pub use metrics::declared_metrics;
 pub use process::run;

@@ -36,6 +36,8 @@ pub(crate) struct Series {
     pub(crate) lost: Counter,
     /// Current warnings.
     pub(crate) warnings: Gauge<u64, AtomicU64>,
+    /// Whether the old node passed its last check.
+    pub(crate) history_up: Gauge<u64, AtomicU64>,
     durations: Histogram,
     nodes: Gauge<u64, AtomicU64>,
     resident: Gauge<u64, AtomicU64>,
@@ -51,6 +53,7 @@ impl Default for Series {
             durations: Histogram::new(CALL_BUCKETS),
             nodes: Gauge::default(),
             warnings: Gauge::default(),
+            history_up: Gauge::default(),
             resident: Gauge::default(),
         }
     }
@@ -120,6 +123,12 @@ impl Series {
             &[],
             "Conditions that need an operator; `/status` lists them",
             self.warnings.clone(),
+        );
+        catalog.gauge(
+            "axolotl_gateway_history_up",
+            &[],
+            "1 if HISTORY_URL is set and its node has the block that this chain continues",
+            self.history_up.clone(),
         );
         catalog.gauge(
             "axolotl_gateway_resident_memory_bytes",

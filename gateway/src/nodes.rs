@@ -10,7 +10,7 @@ use std::{
 };
 
 use alloy_primitives::Address;
-use axolotl_common::{Height, head_mark::HeadMark};
+use axolotl_common::{Height, Origin, head_mark::HeadMark};
 use axolotl_jsonrpc::subscriptions::MAX_LAG;
 use axolotl_service::basic_auth::redacted;
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,7 @@ pub(crate) struct Node {
     head: Mutex<HeadMark>,
     /// Lowest height from which on the node holds every block, as its last status says.
     oldest: AtomicU64,
+    holds_all: AtomicBool,
     /// Has shown a head that no other node has got to. Until one does, its heads do not count.
     is_doubted: AtomicBool,
     /// Whether what the node takes gets into a block: one that has just started reaches no other yet.
@@ -66,6 +67,7 @@ impl Node {
             address: watch::Sender::new(None),
             head: Mutex::default(),
             oldest: AtomicU64::new(0),
+            holds_all: AtomicBool::new(true),
             is_doubted: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
             calls: AtomicUsize::new(0),
@@ -113,13 +115,15 @@ impl Node {
     }
 
     /// Records the lowest height from which on the node holds every block.
-    pub(crate) fn set_oldest(&self, height: Height) {
+    pub(crate) fn set_oldest(&self, height: Height, origin: Origin) {
+        self.holds_all
+            .store(origin.holds_all(height), Ordering::Relaxed);
         self.oldest.store(height.0, Ordering::Relaxed);
     }
 
     /// Whether the node has the whole chain: it has dropped no blocks, and has fetched those before it joined.
     pub(crate) fn holds_all(&self) -> bool {
-        self.oldest.load(Ordering::Relaxed) <= 1
+        self.holds_all.load(Ordering::Relaxed)
     }
 
     /// Counts a call until the guard is dropped.
@@ -437,7 +441,7 @@ mod tests {
         let nodes = four();
         let all = nodes.all();
         for (node, oldest) in all.iter().zip([900, 1, 500, 0]) {
-            node.set_oldest(Height(oldest));
+            node.set_oldest(Height(oldest), Origin::ZERO);
         }
         for _ in 0..4 {
             let order = nodes.for_batches(&head(7));

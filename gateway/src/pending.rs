@@ -148,7 +148,7 @@ impl PendingFeed {
 
     /// Passes on the transactions of a poll, as far as memory allows: nobody can be promised all of them.
     async fn broadcast(&self, reply: Reply) -> Option<()> {
-        let (answer, _memory) = reply.collect(&self.memory).await.ok()?;
+        let answer = reply.collect(&self.memory).await.ok()?;
         for json in items(&answer)?.ok()? {
             let tx = PendingTransaction {
                 hash: transaction_hash(json)?,

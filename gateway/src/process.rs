@@ -65,7 +65,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let genesis = pin.as_ref().map(|pin| pin.genesis_hash);
     let client = Client::new(config.trust.clone(), config.node_token.clone(), genesis)
         .context("the HTTP client")?;
-    let gateway = Gateway::new(&config, client);
+    let gateway = Gateway::new(&config, client).context("the HTTP client for HISTORY_URL")?;
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Longest time for which a request waits while no node can be called: a node that is started again is back by then.
-const NODE_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const NODE_WAIT: Duration = Duration::from_secs(5);
 /// Longest wait for a node with the whole answer, while others could give a part of it.
 const WHOLE_ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// Pause before the nodes are asked once more after none of them answered.
@@ -50,6 +50,8 @@ pub(crate) enum Route {
     CheapRead,
     /// The same for several reads in one body.
     Batch,
+    /// The first that answers, even if it lacks the block: it only checks a call about the old chain.
+    Validate,
     /// Those that keep the index of transactions by address.
     ByAddress,
     /// Those that have synced their pool first.
@@ -145,7 +147,9 @@ impl Relay {
             // An answer at a head that does not count: the client's next read could be older.
             let mut ahead: Option<(Reply, Arc<Node>)> = None;
             let nodes = match route {
-                Route::Read | Route::CheapRead | Route::Once => self.nodes.for_reads(seen),
+                Route::Read | Route::CheapRead | Route::Validate | Route::Once => {
+                    self.nodes.for_reads(seen)
+                }
                 Route::ByAddress => self.nodes.for_histories(seen),
                 Route::Pool => self.nodes.for_pool(seen),
                 Route::Batch => self.nodes.for_batches(seen),
@@ -488,7 +492,9 @@ fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
         Route::ByAddress | Route::Batch => {
             has_more_pool || (node.holds_all() && !other.holds_all())
         }
-        Route::Read | Route::CheapRead | Route::Once | Route::Send { .. } => false,
+        Route::Read | Route::CheapRead | Route::Validate | Route::Once | Route::Send { .. } => {
+            false
+        }
     }
 }
 
@@ -510,7 +516,7 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
         Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) => {
             &[BLOCK_NOT_HELD, STATE_NOT_HELD]
         }
-        Route::Batch | Route::Once => return is_behind(reply),
+        Route::Batch | Route::Validate | Route::Once => return is_behind(reply),
     };
     is_behind(reply) || is_refused_for(reply, reasons)
 }

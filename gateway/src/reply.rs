@@ -8,7 +8,7 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::{
-    answers::{AnswerBudget, Reserved},
+    answers::{AnswerBudget, AnswerBuffer, Reserved},
     error::{ErrorKind, RpcError},
     source::EventError,
 };
@@ -25,7 +25,7 @@ use serde_json::{Value, json, value::RawValue};
 /// Answers up to this size are read to their end before they are passed on, so that a node may still fail meanwhile;
 /// larger ones pass through.
 const MAX_WHOLE_BYTES: u64 = 64 << 10;
-/// Assumed length of an answer that a proxy before a node sends in chunks. It fits every budget.
+/// Longest answer that the gateway collects if a proxy before a node sends it in chunks. It fits every budget.
 const MAX_UNANNOUNCED_BYTES: usize = 12 << 20;
 /// Time for a node to send a large answer that the gateway reads itself.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -123,6 +123,18 @@ pub(crate) type Part = Result<Bytes, axum::Error>;
 enum Content {
     Whole(Bytes),
     Passing(Body),
+}
+
+/// An answer with its share of a budget.
+struct Charged {
+    text: Vec<u8>,
+    _memory: Vec<Reserved>,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
 }
 
 /// The answer to a body.
@@ -348,33 +360,51 @@ impl Reply {
         }
     }
 
-    /// Reads a node's answer to its end. Nodes announce the length, so the budget is charged once, and exactly.
-    pub(crate) async fn collect(
+    /// Returns the length of the answer, if it is known in advance.
+    fn length(&self) -> Option<usize> {
+        match &self.content {
+            Content::Whole(text) => Some(text.len()),
+            Content::Passing(body) => body.size_hint().exact()?.try_into().ok(),
+        }
+    }
+
+    /// Reads a node's answer for a subscription.
+    pub(crate) async fn collect(self, budget: &AnswerBudget) -> Result<Bytes, EventError> {
+        let max_bytes = self.length().unwrap_or(MAX_UNANNOUNCED_BYTES);
+        let read = tokio::time::timeout(COLLECT_TIMEOUT, self.read_to_end(budget, max_bytes)).await;
+        read.unwrap_or(Err(EventError::Unavailable))
+    }
+
+    /// Reads the whole answer, which is charged to the budget until it is dropped: at once if its length is announced,
+    /// and otherwise as it grows.
+    pub(crate) async fn read_to_end(
         self,
         budget: &AnswerBudget,
-    ) -> Result<(Vec<u8>, Reserved), EventError> {
-        let length = match &self.content {
-            Content::Whole(text) => Some(text.len()),
-            Content::Passing(body) => body
-                .size_hint()
-                .exact()
-                .and_then(|length| length.try_into().ok()),
-        };
-        let length = length.unwrap_or(MAX_UNANNOUNCED_BYTES);
-        let memory = budget.reserve(length)?;
-        let (mut text, mut parts) = (Vec::with_capacity(length), self.into_parts());
-        let read = async {
-            while let Some(part) = parts.next().await {
-                let part = part.map_err(|_| EventError::Unavailable)?;
-                if text.len() + part.len() > length {
-                    return Err(RpcError::response_too_large().into());
-                }
-                text.extend_from_slice(&part);
+        max_bytes: usize,
+    ) -> Result<Bytes, EventError> {
+        let announced = self.length().unwrap_or(0);
+        if announced > max_bytes {
+            return Err(RpcError::response_too_large().into());
+        }
+        let mut memory = vec![budget.reserve(announced)?];
+        let (mut text, mut parts) = (Vec::with_capacity(announced), self.into_parts());
+        while let Some(part) = parts.next().await {
+            let part = part.map_err(|_| EventError::Unavailable)?;
+            let length = text.len() + part.len();
+            if length > max_bytes {
+                return Err(RpcError::response_too_large().into());
             }
-            Ok((text, memory))
-        };
-        let read = tokio::time::timeout(COLLECT_TIMEOUT, read).await;
-        read.unwrap_or(Err(EventError::Unavailable))
+            if length > text.capacity() {
+                let capacity = length.next_power_of_two().min(max_bytes);
+                memory.push(budget.reserve(capacity - text.capacity())?);
+                text.reserve_exact(capacity - text.len());
+            }
+            text.extend_from_slice(&part);
+        }
+        Ok(Bytes::from_owner(Charged {
+            text,
+            _memory: memory,
+        }))
     }
 
     /// Reads ahead up to [`MAX_WHOLE_BYTES`], which completes a small answer.
@@ -460,6 +490,16 @@ impl Reply {
     pub(crate) fn value(&self) -> Option<Value> {
         let members: Members<'_> = json::from_slice(self.text()?).ok()?;
         serde_json::from_str(members.result?.get()).ok()
+    }
+}
+
+impl From<AnswerBuffer> for Reply {
+    fn from(answer: AnswerBuffer) -> Self {
+        Self {
+            status: StatusCode::OK,
+            head: None,
+            content: Content::Passing(Body::new(answer.into_body())),
+        }
     }
 }
 

@@ -15,7 +15,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    call::request,
+    call::{Call, request},
+    history::History,
     pending::PoolFilter,
     relay::{Relay, Route},
     reply::{Refused, Reply, quantity},
@@ -29,6 +30,7 @@ const HEADERS_AT_ONCE: usize = 16;
 /// The chain as one call sees it.
 pub(crate) struct RemoteChain<'a> {
     pub(crate) relay: &'a Relay,
+    pub(crate) history: Option<&'a History>,
     /// The call's id. Nodes get it too, so that their answers pass through unchanged.
     pub(crate) id: &'a str,
     pub(crate) seen: HeadMark,
@@ -84,7 +86,16 @@ impl BlockSource for RemoteChain<'_> {
     }
 
     async fn logs(&self, query: Arc<LogQuery>) -> Result<Reply, Refused> {
-        Ok(self.search(&query, query.blocks(), &self.seen).await)
+        let usual = Box::pin(async { Ok(self.search(&query, query.blocks(), &self.seen).await) });
+        let Some(history) = self.history else {
+            return usual.await;
+        };
+        let call = Call::new(
+            self.id,
+            "eth_getLogs",
+            &json!([query.to_json(query.blocks())]),
+        );
+        Box::pin(history.answer(self.relay, &call, &self.seen, usual)).await
     }
 
     async fn logs_page(

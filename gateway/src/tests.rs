@@ -2,6 +2,7 @@
 
 mod batches;
 mod heads;
+mod history;
 mod hostile;
 mod merged;
 mod one_node;
@@ -326,7 +327,7 @@ impl Client {
         let mut config = GatewayArgs::from_flags(&["--nodes", &urls.join(",")]).unwrap();
         change(&mut config);
         let client = crate::client::Client::new(Trust::System, config.node_token.clone(), None);
-        let gateway = Gateway::new(&config, client.unwrap());
+        let gateway = Gateway::new(&config, client.unwrap()).unwrap();
         tokio::spawn(Watch::new(gateway.clone(), &config, None, Default::default()).run());
         let (address, _, _) = serve(http::routes(gateway.clone()));
         until("all nodes answer", || {

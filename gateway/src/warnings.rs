@@ -8,6 +8,8 @@ use std::{
 use axolotl_common::Hash;
 use humantime::format_rfc3339_seconds;
 
+use crate::history::HistoryFault;
+
 /// A server that is back within this time was only restarted.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
 const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
@@ -43,6 +45,18 @@ pub(crate) enum Warning {
     CertificateExpiring(SystemTime),
     #[error("the TLS certificate expired at {}, so clients refuse it; renew TLS_CERT_FILE (no restart needed)", format_rfc3339_seconds(*.0))]
     CertificateExpired(SystemTime),
+    #[error(
+        "the old chain's node {0}; calls for old blocks may fail. Check that node and HISTORY_URL"
+    )]
+    History(HistoryFault),
+    #[error(
+        "old block {0} has transactions, which this chain lacks: the old chain is not frozen. Stop its validators, move its clients here, and send those transactions again"
+    )]
+    HistoryNotFrozen(u64),
+    #[error(
+        "HISTORY_URL has no effect: this chain begins at block 0. Unset it, or import the old chain with its heights"
+    )]
+    HistoryUnused,
 }
 
 impl Warning {
@@ -62,6 +76,7 @@ impl Warning {
             (Self::NodeUnreachable { node, .. }, Self::NodeUnreachable { node: other, .. }) => {
                 node == other
             }
+            (Self::History(_), Self::History(_)) => self.code() == other.code(),
             _ => self == other,
         }
     }
@@ -69,7 +84,10 @@ impl Warning {
     /// Returns how long the condition must last before it is reported.
     pub(crate) fn delay(&self) -> Duration {
         match self {
-            Self::RegistryUnreachable { .. } | Self::NodeUnreachable { .. } => RESTART_GRACE,
+            Self::History(HistoryFault::OtherChain { .. }) => Duration::ZERO,
+            Self::RegistryUnreachable { .. } | Self::NodeUnreachable { .. } | Self::History(_) => {
+                RESTART_GRACE
+            }
             _ => Duration::ZERO,
         }
     }
@@ -85,6 +103,10 @@ impl Warning {
             Self::PinNotSaved(_) => "pin_not_saved",
             Self::CertificateExpiring(_) => "certificate_expiring",
             Self::CertificateExpired(_) => "certificate_expired",
+            Self::History(HistoryFault::OtherChain { .. }) => "history_of_other_chain",
+            Self::History(_) => "history_unreachable",
+            Self::HistoryNotFrozen(_) => "history_not_frozen",
+            Self::HistoryUnused => "history_unused",
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::{
     client::{CachedList, Probe},
     config::Config,
     gateway::Gateway,
+    history::monitor,
     nodes::{Node, Place},
     pin::Pin,
     relay::Relay,
@@ -84,6 +85,8 @@ impl Watch {
     /// Runs until the gateway shuts down.
     pub(crate) async fn run(mut self) {
         self.follow().await;
+        let history = self.gateway.history.clone();
+        let of_history = history.map(|history| monitor::spawn(history, self.gateway.relay.clone()));
         let mut alone_since = Some(Instant::now());
         loop {
             let mut warnings = self.poll().await;
@@ -93,6 +96,9 @@ impl Watch {
                     .due(SystemTime::now())
                     .map(Warning::of_certificate),
             );
+            if let Some(of_history) = &of_history {
+                warnings.extend_from_slice(&of_history.borrow());
+            }
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;

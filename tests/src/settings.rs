@@ -113,6 +113,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "GENESIS_FILE"
         | "GENESIS_HASH"
         | "GENESIS_TEMPLATE_FILE"
+        | "HISTORY_URL"
         | "JOIN_TOKEN_FILE"
         | "NODE_ENV"
         | "OBSERVER_TARGET_CPU"

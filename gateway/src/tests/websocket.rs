@@ -9,10 +9,10 @@ use tokio_tungstenite::{
 
 use super::*;
 
-struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
+pub(super) struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
 
 impl Socket {
-    async fn connect(client: &Client) -> Self {
+    pub(super) async fn connect(client: &Client) -> Self {
         let url = client.url.replace("http://", "ws://");
         Self(connect_async(url).await.unwrap().0)
     }
@@ -33,7 +33,7 @@ impl Socket {
         }
     }
 
-    async fn ask(&mut self, body: Value) -> Value {
+    pub(super) async fn ask(&mut self, body: Value) -> Value {
         self.0.send(Message::text(body.to_string())).await.unwrap();
         self.next().await.unwrap()
     }

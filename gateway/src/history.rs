@@ -1,0 +1,185 @@
+//! Serves the blocks below the origin from a frozen node of the old chain (`HISTORY_URL`).
+//!
+//! ```text
+//! plan       decides which chain a call is about; pure
+//! old_node   requests to the old node, and the check of its last block
+//! lookup     finds out whether a hash belongs to this chain
+//! ranges     joins logs and traces across the origin
+//! answer     reads and writes answers within the limits
+//! monitor    reports an old node that is down, wrong or not frozen
+//! ```
+//!
+//! One of this chain's nodes sees every call first, so its method list, parameter checks and range limits hold for old
+//! blocks too. The old node gets a new request with only the method and parameters of a listed read. It is trusted for
+//! blocks below the origin, and for nothing else.
+
+mod answer;
+mod lookup;
+pub(crate) mod monitor;
+mod old_node;
+pub(crate) mod plan;
+mod ranges;
+
+use std::{pin::pin, sync::Arc};
+
+use alloy_primitives::U64;
+use axolotl_common::{Height, Origin, head_mark::HeadMark};
+use axolotl_jsonrpc::{
+    error::ErrorKind,
+    reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD},
+};
+use axolotl_service::{http_client::Trust, http_server::Connections};
+use futures::future::{BoxFuture, Either, select};
+use serde_json::json;
+
+pub(crate) use self::old_node::HistoryFault;
+pub use self::old_node::HistoryUrl;
+use self::{
+    answer::Limits,
+    old_node::{OldNode, Session},
+    plan::{Key, Plan},
+};
+use crate::{
+    call::Call,
+    relay::{NODE_WAIT, Relay, Route},
+    reply::{Refused, Reply},
+};
+
+/// Where the old node is, and the limits on its answers.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryConfig {
+    pub(crate) url: HistoryUrl,
+    pub(crate) max_answer_bytes: usize,
+    pub(crate) max_logs: usize,
+}
+
+/// The blocks below the origin.
+pub(crate) struct History {
+    old: OldNode,
+    limits: Limits,
+}
+
+impl History {
+    pub(crate) fn new(
+        config: &HistoryConfig,
+        trust: Trust,
+        connections: Arc<Connections>,
+    ) -> reqwest::Result<Self> {
+        let limits = Limits::new(config, connections);
+        let old = OldNode::new(config.url.clone(), trust, limits.clone())?;
+        Ok(Self { old, limits })
+    }
+
+    /// Returns whether a call may be about the old chain. Until a node has reported the origin, any height may be.
+    pub(crate) fn concerns(relay: &Relay, call: &Call) -> bool {
+        let origin = relay
+            .client
+            .origin()
+            .unwrap_or(Origin::at(Height(u64::MAX)));
+        Plan::of(call, origin).is_some()
+    }
+
+    /// Answers a call from the chain that it is about. `usual` answers it from this chain's nodes.
+    pub(crate) async fn answer(
+        &self,
+        relay: &Relay,
+        call: &Call,
+        seen: &HeadMark,
+        usual: BoxFuture<'_, Result<Reply, Refused>>,
+    ) -> Result<Reply, Refused> {
+        if relay.client.origin().is_none() {
+            relay.nodes.wait_for_one(NODE_WAIT).await;
+        }
+        let Some(origin) = relay.client.origin() else {
+            return Ok(Reply::no_node());
+        };
+        let Some(plan) = Plan::of(call, origin) else {
+            return usual.await;
+        };
+        let reply = match plan {
+            Plan::Hash(_) => usual.await?,
+            _ => relay.relay(&call.text, &Route::Validate, seen).await,
+        };
+        let reply = reply.prefetch().await;
+        if is_final(&reply, plan) {
+            return Ok(reply);
+        }
+        match plan {
+            Plan::Block(height) => self.read(&self.old.open(relay).await?, call, height).await,
+            Plan::Hash(key) => match self.locate(relay, key, seen).await? {
+                Some((old, height)) => self.read(&old, call, height).await,
+                None => Ok(reply),
+            },
+            Plan::Range(range) => {
+                let search = ranges::Search {
+                    old: self.old.open(relay).await?,
+                    limits: &self.limits,
+                    relay,
+                    call,
+                    seen,
+                    range,
+                };
+                search.answer().await
+            }
+        }
+    }
+
+    /// Returns the height of the old block that a hash belongs to, if there is one.
+    async fn locate(
+        &self,
+        relay: &Relay,
+        key: Key,
+        seen: &HeadMark,
+    ) -> Result<Option<(Session<'_>, u64)>, HistoryFault> {
+        if lookup::is_known(relay, key, seen).await {
+            return Ok(None);
+        }
+        let in_old_chain = pin!(async {
+            let old = self.old.open(relay).await?;
+            let height = old.height_of(key).await?;
+            Ok::<_, HistoryFault>(height.map(|height| (old, height)))
+        });
+        let is_pooled = pin!(lookup::is_in_any_pool(relay, key, seen));
+        match select(in_old_chain, is_pooled).await {
+            Either::Left((Ok(found), _)) => Ok(found),
+            Either::Left((Err(fault), is_pooled)) => is_pooled.await.then_some(None).ok_or(fault),
+            Either::Right((true, _)) => Ok(None),
+            Either::Right((false, in_old_chain)) => in_old_chain.await,
+        }
+    }
+
+    /// Forwards a call about the old block at `height`.
+    async fn read(&self, old: &Session<'_>, call: &Call, height: u64) -> Result<Reply, Refused> {
+        let result = old
+            .call(&call.method, &plan::forwarded_params(call)?)
+            .await??;
+        if result.is_null() {
+            // The block exists, so only an index past its end can yield null.
+            let (count, block) = (
+                "eth_getBlockTransactionCountByNumber",
+                json!([U64::from(height)]),
+            );
+            if !plan::takes_index(&call.method)
+                || old.ask::<Option<U64>>(count, &block).await?.is_none()
+            {
+                return Err(HistoryFault::Lacks(height).into());
+            }
+        }
+        let mut out = self.limits.begin(call)?;
+        out.push(result.as_ref())?;
+        Ok(answer::finish(out).await?)
+    }
+}
+
+/// Returns whether the reply of this chain's nodes stands, whatever the old node has.
+fn is_final(reply: &Reply, plan: Plan) -> bool {
+    match (reply.refusal(), plan) {
+        _ if !reply.status.is_success() => true,
+        (Some(refusal), _) if [BLOCK_NOT_HELD, STATE_NOT_HELD].contains(&refusal.reason()) => false,
+        // As in geth, "not found" has no code of its own.
+        (Some(refusal), Plan::Hash(_)) => refusal.code != ErrorKind::Server as i64,
+        (Some(_), _) => true,
+        (None, Plan::Hash(_)) => !reply.is_null(),
+        (None, _) => false,
+    }
+}

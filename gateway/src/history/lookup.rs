@@ -1,0 +1,84 @@
+//! Finds out whether a hash belongs to this chain, so that calls about it do not depend on the old node.
+
+use std::{
+    future::ready,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use axolotl_common::head_mark::HeadMark;
+use bytes::Bytes;
+use futures::{StreamExt, stream::FuturesUnordered};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::plan::Key;
+use crate::{
+    call::request,
+    nodes::Node,
+    relay::{Relay, Route},
+    reply::Reply,
+};
+
+/// Delay before all pools are asked. A healthy old node has answered by then, so reading old receipts does not load
+/// every node.
+const FAN_OUT_DELAY: Duration = Duration::from_millis(20);
+
+/// Returns the calls that find a hash. In this order they also find a transaction that is dropped between them.
+fn lookups(key: Key) -> Vec<Bytes> {
+    let (methods, hash): (&[&str], _) = match key {
+        Key::Block(hash) => (&["eth_getHeaderByHash"], hash),
+        Key::Transaction(hash) => (&["eth_getTransactionByHash", "txpool_dropped"], hash),
+    };
+    methods
+        .iter()
+        .map(|method| request("1", method, &json!([hash])))
+        .collect()
+}
+
+async fn is_found(reply: Reply) -> bool {
+    reply
+        .prefetch()
+        .await
+        .successful()
+        .is_ok_and(|reply| !reply.is_null())
+}
+
+/// Returns whether this gateway or one node knows a hash.
+pub(super) async fn is_known(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
+    if let Key::Transaction(hash) = key
+        && relay.sent().sent_at(Instant::now(), &hash).is_some()
+    {
+        return true;
+    }
+    for lookup in lookups(key) {
+        if is_found(relay.relay(&lookup, &Route::Pool, seen).await).await {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns whether any pool holds or has dropped a transaction. One from another gateway may not have spread yet.
+pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
+    if matches!(key, Key::Block(_)) {
+        return false;
+    }
+    sleep(FAN_OUT_DELAY).await;
+    let asked = FuturesUnordered::new();
+    for node in relay.nodes.callable() {
+        asked.push(is_known_at(relay, node, key, seen));
+    }
+    asked.any(ready).await
+}
+
+async fn is_known_at(relay: &Relay, node: Arc<Node>, key: Key, seen: &HeadMark) -> bool {
+    for lookup in lookups(key) {
+        if let Ok(reply) = relay.call(&node, &lookup, seen).await
+            && is_found(reply).await
+        {
+            return true;
+        }
+    }
+    false
+}

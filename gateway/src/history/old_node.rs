@@ -1,0 +1,292 @@
+//! Requests to the old node. It has its own HTTP client, which knows no token of this chain.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use alloy_primitives::{B256, U64};
+use axolotl_jsonrpc::{error::RpcError, reasons::HISTORY_UNAVAILABLE, source::EventError};
+use axolotl_service::http_client::{self, Trust};
+use reqwest::{StatusCode, Url, header::CONTENT_TYPE, redirect::Policy};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+use tokio::{
+    sync::{OnceCell, Semaphore, SemaphorePermit},
+    time::timeout,
+};
+
+use super::{
+    answer::{Limits, RawResult},
+    plan::Key,
+};
+use crate::{
+    call::request,
+    client::IDLE_TIMEOUT,
+    relay::Relay,
+    reply::{Refused, Reply},
+};
+
+/// Calls of clients at one time. Besu accepts 80 connections by default, and there may be several gateways.
+const MAX_CALLS: usize = 24;
+/// Time for a client's call, and for the wait before it: what a node gives a request.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for a lookup of one block or transaction.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The old node's URL. It is never shown: its user, path or query may be a credential.
+#[derive(Clone)]
+pub struct HistoryUrl(Url);
+
+impl HistoryUrl {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let url = Url::parse(text).ok()?;
+        matches!(url.scheme(), "http" | "https").then_some(Self(url))
+    }
+}
+
+impl fmt::Debug for HistoryUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HistoryUrl(…)")
+    }
+}
+
+/// Why the old node cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HistoryFault {
+    #[error("cannot be reached: {cause}")]
+    Unreachable { cause: String },
+    #[error("does not answer in time")]
+    Timeout,
+    #[error("is busy with other calls")]
+    Busy,
+    #[error("answers with HTTP {0}")]
+    Status(StatusCode),
+    #[error("sends an incomplete or invalid answer")]
+    Unreadable,
+    #[error("refuses {method}: {message:.200}")]
+    Refuses {
+        method: &'static str,
+        message: String,
+    },
+    #[error("lacks data of block {0}")]
+    Lacks(u64),
+    #[error("runs another chain: its block {height} is {found}, not {expected}")]
+    OtherChain {
+        height: u64,
+        found: B256,
+        expected: B256,
+    },
+    #[error("cannot be checked while no node of this chain answers")]
+    Unchecked,
+}
+
+impl From<reqwest::Error> for HistoryFault {
+    fn from(error: reqwest::Error) -> Self {
+        let cause = http_client::root_cause(&error.without_url());
+        Self::Unreachable { cause }
+    }
+}
+
+impl From<HistoryFault> for Refused {
+    fn from(fault: HistoryFault) -> Self {
+        let message = format!(
+            "old history is unavailable: the old chain's node {fault}; try again, and check the gateway's HISTORY_URL if this persists"
+        );
+        RpcError::server(message)
+            .because(HISTORY_UNAVAILABLE)
+            .into()
+    }
+}
+
+/// The members of a block that identify it.
+#[derive(Clone, Copy, Deserialize)]
+struct BlockId {
+    number: U64,
+    hash: B256,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Inclusion {
+    /// `None` while the transaction is pending.
+    block_number: Option<U64>,
+}
+
+/// The node at `HISTORY_URL`.
+pub(super) struct OldNode {
+    http: reqwest::Client,
+    url: HistoryUrl,
+    limits: Limits,
+    /// The parent of this chain's genesis block.
+    last: OnceCell<BlockId>,
+    calls: Semaphore,
+    /// Whether the last probe timed out. Calls then fail at once.
+    is_hung: AtomicBool,
+}
+
+impl OldNode {
+    pub(super) fn new(url: HistoryUrl, trust: Trust, limits: Limits) -> reqwest::Result<Self> {
+        // `CA_FILE` usually holds only this chain's CA, which has not signed the old node's certificate.
+        let trust = match trust {
+            Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
+            fixed => fixed.with_system(),
+        };
+        let http = http_client::trusting(trust)
+            .no_proxy()
+            .redirect(Policy::none())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build()?;
+        Ok(Self {
+            http,
+            url,
+            limits,
+            last: OnceCell::new(),
+            calls: Semaphore::new(MAX_CALLS),
+            is_hung: AtomicBool::new(false),
+        })
+    }
+
+    /// Checks the node for one call of a client. A periodic check would let a node that was just wiped or replaced
+    /// answer "no logs".
+    pub(super) async fn open(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
+        let permit = timeout(CALL_TIMEOUT, self.calls.acquire()).await;
+        let permit = permit.ok().and_then(Result::ok).ok_or(HistoryFault::Busy)?;
+        if self.is_hung.load(Relaxed) {
+            return Err(HistoryFault::Timeout);
+        }
+        self.check(relay, Some(permit)).await
+    }
+
+    /// Checks the node for the monitor, which does not queue behind clients.
+    pub(super) async fn probe(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
+        let checked = self.check(relay, None).await;
+        self.is_hung
+            .store(matches!(checked, Err(HistoryFault::Timeout)), Relaxed);
+        checked
+    }
+
+    async fn check<'a>(
+        &'a self,
+        relay: &Relay,
+        permit: Option<SemaphorePermit<'a>>,
+    ) -> Result<Session<'a>, HistoryFault> {
+        let read = || async {
+            parent_of_genesis(relay)
+                .await
+                .ok_or(HistoryFault::Unchecked)
+        };
+        let last = *self.last.get_or_try_init(read).await?;
+        let (height, expected) = (last.number.to(), last.hash);
+        let session = Session {
+            node: self,
+            last: height,
+            _permit: permit,
+        };
+        let block: Option<BlockId> = session
+            .ask("eth_getBlockByNumber", &json!([last.number, false]))
+            .await?;
+        match block.ok_or(HistoryFault::Lacks(height))?.hash {
+            found if found == expected => Ok(session),
+            found => Err(HistoryFault::OtherChain {
+                height,
+                found,
+                expected,
+            }),
+        }
+    }
+
+    async fn post(
+        &self,
+        method: &str,
+        params: &Value,
+    ) -> Result<Result<RawResult, Refused>, HistoryFault> {
+        let post = self
+            .http
+            .post(self.url.0.clone())
+            .header(CONTENT_TYPE, "application/json");
+        let response = post.body(request("1", method, params)).send().await?;
+        // Some servers send the error for invalid parameters with status 400.
+        if ![StatusCode::OK, StatusCode::BAD_REQUEST].contains(&response.status()) {
+            return Err(HistoryFault::Status(response.status()));
+        }
+        let reply = Reply::read(response).await?;
+        match reply
+            .read_to_end(&self.limits.memory, self.limits.max_bytes)
+            .await
+        {
+            Ok(answer) => RawResult::read(&answer).ok_or(HistoryFault::Unreadable),
+            Err(EventError::Refused(limit)) => Ok(Err(limit.into())),
+            Err(EventError::Unavailable) => Err(HistoryFault::Unreadable),
+        }
+    }
+}
+
+async fn parent_of_genesis(relay: &Relay) -> Option<BlockId> {
+    let origin = relay.client.origin()?.height().0;
+    let genesis = relay
+        .ask("eth_getHeaderByNumber", &json!([U64::from(origin)]))
+        .await
+        .ok()?;
+    Some(BlockId {
+        number: U64::from(origin.checked_sub(1)?),
+        hash: genesis["parentHash"].as_str()?.parse().ok()?,
+    })
+}
+
+/// The old node, which has just shown the block that this chain continues.
+pub(super) struct Session<'a> {
+    node: &'a OldNode,
+    /// Height of that block.
+    pub(super) last: u64,
+    _permit: Option<SemaphorePermit<'a>>,
+}
+
+impl Session<'_> {
+    /// Makes a client's call. The inner error is about the call, such as a revert or an answer that is too large.
+    pub(super) async fn call(
+        &self,
+        method: &str,
+        params: &Value,
+    ) -> Result<Result<RawResult, Refused>, HistoryFault> {
+        let answer = timeout(CALL_TIMEOUT, self.node.post(method, params)).await;
+        answer.map_err(|_| HistoryFault::Timeout)?
+    }
+
+    /// Looks something up for the gateway's own use.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        params: &Value,
+    ) -> Result<T, HistoryFault> {
+        let answer = timeout(LOOKUP_TIMEOUT, self.node.post(method, params)).await;
+        match answer.map_err(|_| HistoryFault::Timeout)?? {
+            Ok(result) => result.decode().ok_or(HistoryFault::Unreadable),
+            Err(Refused { message, .. }) => Err(HistoryFault::Refuses { method, message }),
+        }
+    }
+
+    /// Returns the height for a hash. What is pending there, or in a later block, never happened on this chain.
+    pub(super) async fn height_of(&self, key: Key) -> Result<Option<u64>, HistoryFault> {
+        let height = match key {
+            Key::Block(hash) => {
+                let block: Option<BlockId> = self
+                    .ask("eth_getBlockByHash", &json!([hash, false]))
+                    .await?;
+                block.map(|block| block.number)
+            }
+            Key::Transaction(hash) => {
+                let found: Option<Inclusion> =
+                    self.ask("eth_getTransactionByHash", &json!([hash])).await?;
+                found.and_then(|found| found.block_number)
+            }
+        };
+        Ok(height
+            .map(|height| height.to::<u64>())
+            .filter(|height| *height <= self.last))
+    }
+}

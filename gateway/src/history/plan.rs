@@ -1,0 +1,182 @@
+//! Decides which calls may go to the old node, and with which parameters.
+
+use alloy_primitives::B256;
+use axolotl_common::Origin;
+use axolotl_jsonrpc::{
+    log_query::{Blocks, LogQuery},
+    methods::{Routing, routing},
+    params::{BlockParam, HashParam, NumberOrTag},
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{call::Call, reply::Refused};
+
+/// A hash, which does not show its chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Key {
+    Block(B256),
+    Transaction(B256),
+}
+
+/// A range of blocks that begins below the origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SplitRange {
+    /// The first and last block in the old chain.
+    pub(super) old: (u64, u64),
+    /// The same in this chain, if the range reaches it.
+    pub(super) new: Option<(u64, BlockParam)>,
+}
+
+/// What a call needs from the old chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Plan {
+    /// The block at this height, or its state.
+    Block(u64),
+    /// What has this hash, unless this chain knows it.
+    Hash(Key),
+    /// Logs or traces.
+    Range(SplitRange),
+}
+
+/// How a method names its blocks.
+enum Subject {
+    /// By the parameter at this index.
+    Block(usize),
+    Transaction,
+    Logs,
+    Traces,
+}
+
+/// The allow list: no other method reaches the old node.
+fn subject(method: &str) -> Option<Subject> {
+    Some(match method {
+        "debug_getRawBlock"
+        | "debug_getRawHeader"
+        | "debug_getRawReceipts"
+        | "debug_storageRangeAt"
+        | "debug_traceBlockByHash"
+        | "debug_traceBlockByNumber"
+        | "erigon_getHeaderByNumber"
+        | "eth_getBlockByHash"
+        | "eth_getBlockByNumber"
+        | "eth_getBlockReceipts"
+        | "eth_getBlockTransactionCountByHash"
+        | "eth_getBlockTransactionCountByNumber"
+        | "eth_getHeaderByHash"
+        | "eth_getHeaderByNumber"
+        | "eth_getRawTransactionByBlockHashAndIndex"
+        | "eth_getRawTransactionByBlockNumberAndIndex"
+        | "eth_getTransactionByBlockHashAndIndex"
+        | "eth_getTransactionByBlockNumberAndIndex"
+        | "eth_getUncleByBlockHashAndIndex"
+        | "eth_getUncleByBlockNumberAndIndex"
+        | "eth_getUncleCountByBlockHash"
+        | "eth_getUncleCountByBlockNumber"
+        | "ots_getBlockDetails"
+        | "ots_getBlockDetailsByHash"
+        | "ots_getBlockTransactions"
+        | "trace_block"
+        | "trace_replayBlockTransactions" => Subject::Block(0),
+        // A fee history that ends in this chain is cut off at the origin: sending must not depend on the old node.
+        "eth_feeHistory" | "eth_getTransactionCount" => Subject::Block(1),
+        "debug_getRawTransaction"
+        | "debug_traceTransaction"
+        | "eth_getRawTransactionByHash"
+        | "eth_getTransactionByHash"
+        | "eth_getTransactionReceipt"
+        | "ots_getInternalOperations"
+        | "ots_getTransactionError"
+        | "ots_traceTransaction"
+        | "trace_transaction" => Subject::Transaction,
+        "eth_getLogs" => Subject::Logs,
+        "trace_filter" => Subject::Traces,
+        _ => match routing(method)? {
+            Routing::State { block } => Subject::Block(block),
+            _ => return None,
+        },
+    })
+}
+
+/// Returns whether a method picks a transaction or uncle of a block by its index.
+pub(super) fn takes_index(method: &str) -> bool {
+    method.ends_with("AndIndex")
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TraceBounds {
+    from_block: NumberOrTag,
+    to_block: Option<NumberOrTag>,
+}
+
+impl Plan {
+    /// Returns `None` for a call that this chain's nodes answer alone. They also explain invalid parameters.
+    pub(crate) fn of(call: &Call, origin: Origin) -> Option<Self> {
+        let last = origin.height().0.checked_sub(1)?;
+        let subject = subject(&call.method).filter(|_| call.id.is_some())?;
+        let params = call.positional().ok()?;
+        match subject {
+            Subject::Block(index) => {
+                // Otterscan sends heights as JSON numbers.
+                let block = params
+                    .required(index)
+                    .or_else(|_| params.required(index).map(BlockParam::Number));
+                match block.ok()? {
+                    BlockParam::Number(height) if height <= last => Some(Self::Block(height)),
+                    BlockParam::Hash(hash) => Some(Self::Hash(Key::Block(hash))),
+                    _ => None,
+                }
+            }
+            Subject::Transaction => {
+                let HashParam(hash) = params.required(0).ok()?;
+                Some(Self::Hash(Key::Transaction(hash)))
+            }
+            Subject::Logs => match LogQuery::read(&params).ok()?.blocks() {
+                Blocks::One(hash) => Some(Self::Hash(Key::Block(hash))),
+                Blocks::Range(from, to) => split(from, to, last).map(Self::Range),
+            },
+            Subject::Traces => {
+                let bounds: TraceBounds = params.object(0).ok()?;
+                let to = bounds.to_block.map_or(BlockParam::Latest, |to| to.0);
+                split(bounds.from_block.0, to, last).map(Self::Range)
+            }
+        }
+    }
+}
+
+/// Splits a range after `last`, the old chain's last block.
+fn split(from: BlockParam, to: BlockParam, last: u64) -> Option<SplitRange> {
+    let BlockParam::Number(from) = from else {
+        return None;
+    };
+    let (end, new) = match to {
+        BlockParam::Number(to) if to <= last => (to, None),
+        to => (last, Some((last + 1, to))),
+    };
+    (from <= end).then_some(SplitRange {
+        old: (from, end),
+        new,
+    })
+}
+
+/// Returns the parameters for the old node. Objects that name blocks keep only the members that were read here: geth
+/// ignores the case of keys, and would take `BlockNumber` for a block.
+pub(super) fn forwarded_params(call: &Call) -> Result<Value, Refused> {
+    let mut params: Value = call.params().map_err(Refused::invalid)?;
+    let (index, kept): (usize, &[&str]) = match subject(&call.method) {
+        Some(Subject::Block(index)) => (index, &["blockHash", "blockNumber", "requireCanonical"]),
+        Some(Subject::Logs) => (0, &["address", "blockHash", "topics"]),
+        Some(Subject::Traces) => (0, &["fromAddress", "mode", "toAddress"]),
+        Some(Subject::Transaction) | None => return Ok(params),
+    };
+    if let Some(Value::Object(members)) = params.get_mut(index) {
+        members.retain(|key, value| {
+            kept.contains(&key.as_str()) && !value.is_null() && *value != json!([])
+        });
+    }
+    Ok(params)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,311 @@
+//! A chain that continues another one, whose node fails in every way.
+
+mod support;
+
+use self::support::{HEAD, LAST, NEW, OLD, hash, hex, moved};
+use super::*;
+use crate::warnings::Warning;
+
+const RECEIPT: &str = "eth_getTransactionReceipt";
+
+fn call(method: &str, params: &Value) -> Value {
+    json!({ "jsonrpc": "2.0", "id": 7, "method": method, "params": params })
+}
+
+/// Returns the hash in the result, the hashes in a list, `null`, or the reason or code of the error.
+async fn outcome(client: &Client, method: &str, params: Value) -> Value {
+    let answer = client.post(&call(method, &params)).await;
+    assert!(
+        answer["id"] == 7 && !answer.to_string().contains("swordfish"),
+        "{answer}"
+    );
+    let error = &answer["error"];
+    match answer.get("result") {
+        Some(Value::Array(items)) => items.iter().map(|item| item["hash"].clone()).collect(),
+        Some(result) => result.get("hash").unwrap_or(result).clone(),
+        None => error["data"]
+            .get("reason")
+            .unwrap_or(&error["code"])
+            .clone(),
+    }
+}
+
+/// Returns the hash of a block as clients must see it.
+fn canonical(height: u64) -> Value {
+    json!(hash(if height <= LAST { OLD } else { NEW }, height))
+}
+
+fn since(height: u64) -> Value {
+    json!([{ "fromBlock": hex(height) }])
+}
+
+async fn until_warned(client: &Client, code: &str) {
+    let warnings = &client.gateway.warnings;
+    until(code, || {
+        warnings
+            .borrow()
+            .iter()
+            .any(|warning| warning.code() == code)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn each_block_comes_from_its_own_chain() {
+    let (client, _old, _new) = moved(&[]).await;
+    assert!(client.gateway.relay.nodes.all()[0].holds_all());
+    let mut socket = websocket::Socket::connect(&client).await;
+    for height in LAST - 1..=HEAD {
+        let hash = canonical(height);
+        for (method, params) in [
+            ("eth_getBlockByNumber", json!([hex(height), false])),
+            ("eth_getBlockByHash", json!([hash, false])),
+            ("eth_call", json!([{}, { "blockHash": hash }])),
+            ("debug_traceTransaction", json!([hash])),
+            (RECEIPT, json!([hash])),
+        ] {
+            let batch = json!([
+                call(method, &params),
+                call("eth_getBlockByNumber", &json!([hex(LAST), false]))
+            ]);
+            let answers = socket.ask(batch).await;
+            assert_eq!(answers[0]["result"]["hash"], hash, "{method}: {answers}");
+            assert_eq!(answers[1]["result"]["hash"], canonical(LAST), "{answers}");
+            assert_eq!(outcome(&client, method, params).await, hash, "{method}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_the_old_chain_got_after_the_import_is_discarded() {
+    let (client, old, _new) = moved(&[]).await;
+    let pooled = B256::repeat_byte(9);
+    old.ledger().pooled = Some(pooled);
+    for late in [hash(OLD, LAST + 1), pooled] {
+        for method in [
+            RECEIPT,
+            "eth_getTransactionByHash",
+            "eth_getRawTransactionByHash",
+            "eth_getBlockReceipts",
+        ] {
+            assert_eq!(
+                outcome(&client, method, json!([late])).await,
+                Value::Null,
+                "{method}"
+            );
+        }
+        assert_eq!(
+            outcome(&client, "debug_traceTransaction", json!([late])).await,
+            "not_found"
+        );
+        assert_eq!(
+            outcome(&client, "eth_call", json!([{}, { "blockHash": late }])).await,
+            "not_found"
+        );
+    }
+    let logs =
+        [LAST, LAST + 1].map(|height| json!({ "blockNumber": height, "hash": hash(OLD, height) }));
+    old.script("eth_getLogs", json!({ "result": logs }));
+    let expected: Value = (LAST..=HEAD).map(canonical).collect();
+    assert_eq!(outcome(&client, "eth_getLogs", since(LAST)).await, expected);
+}
+
+#[tokio::test]
+async fn logs_filters_and_pages_of_traces_are_joined_in_order() {
+    let (client, _old, _new) = moved(&[]).await;
+    let all: Vec<Value> = (LAST - 2..=HEAD).map(canonical).collect();
+    assert_eq!(
+        outcome(&client, "eth_getLogs", since(LAST - 2)).await,
+        json!(all)
+    );
+    let filter = client.call("eth_newFilter", since(LAST - 2)).await;
+    assert_eq!(
+        outcome(&client, "eth_getFilterLogs", json!([filter])).await,
+        json!(all)
+    );
+    for after in 0..=all.len() {
+        for count in 0..=4 {
+            let page = json!([{ "fromBlock": hex(LAST - 2), "after": after, "count": count }]);
+            let expected: Value = all.iter().skip(after).take(count).cloned().collect();
+            assert_eq!(
+                outcome(&client, "trace_filter", page).await,
+                expected,
+                "{count} after {after}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn limits_and_method_lists_hold_for_old_blocks() {
+    let (client, old, new) = moved(&[
+        "--rpc-max-logs=4",
+        "--rpc-max-answer-mib=1",
+        "--methods=eth_",
+    ])
+    .await;
+    assert!(
+        outcome(&client, "eth_getLogs", since(LAST))
+            .await
+            .is_array()
+    );
+    assert_eq!(
+        outcome(&client, "eth_getLogs", since(LAST - 1)).await,
+        -32005
+    );
+    for (method, params, code) in [
+        ("eth_getLogs", since(LAST), -32005),
+        (RECEIPT, json!([canonical(LAST)]), -32003),
+    ] {
+        old.script(method, json!({ "result": "x".repeat(1 << 20) }));
+        assert_eq!(outcome(&client, method, params).await, code, "{method}");
+    }
+    assert_eq!(
+        outcome(&client, "trace_filter", since(LAST)).await,
+        "method_not_allowed"
+    );
+    for node in &new {
+        node.script(
+            "eth_getBlockReceipts",
+            json!({ "id": 7, "error": { "code": -32601, "message": "not allowed" } }),
+        );
+    }
+    for block in [hex(LAST), canonical(LAST)] {
+        assert_eq!(
+            outcome(&client, "eth_getBlockReceipts", json!([block])).await,
+            -32601
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_old_node_gets_only_the_read_and_its_own_credentials() {
+    let (client, old, _new) = moved(&[]).await;
+    let mut body = call(RECEIPT, &json!([canonical(LAST)]));
+    // geth would take this for the method.
+    body["Method"] = json!("eth_sendRawTransaction");
+    let request = client
+        .http
+        .post(&client.url)
+        .bearer_auth("a-token-of-clients");
+    let answer: Value = request
+        .json(&body)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
+    assert_eq!(answer["result"]["hash"], canonical(LAST), "{answer}");
+    for (headers, call) in &old.ledger().requests {
+        assert_eq!(headers["authorization"], "Basic dXNlcjpzd29yZGZpc2g=");
+        let request = format!("{headers:?} {call}");
+        assert!(
+            !request.contains("a-token") && !request.contains("eth_send"),
+            "{request}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_gap_or_garbage_is_an_error_and_never_an_empty_answer() {
+    let (client, old, _new) = moved(&[]).await;
+    let uncle = async |height| {
+        outcome(
+            &client,
+            "eth_getUncleByBlockNumberAndIndex",
+            json!([hex(height), "0x0"]),
+        )
+        .await
+    };
+    assert_eq!(uncle(LAST).await, Value::Null);
+    assert_eq!(uncle(5).await, "history_unavailable");
+    for body in [
+        "",
+        "<html>",
+        "{}",
+        r#"{"result":[1"#,
+        r#"{ "result" : null }"#,
+    ] {
+        for (method, params) in [
+            ("eth_getBlockReceipts", json!([hex(LAST)])),
+            (RECEIPT, json!([canonical(LAST)])),
+            ("eth_getLogs", since(LAST)),
+        ] {
+            old.script(method, body);
+            assert_eq!(
+                outcome(&client, method, params).await,
+                "history_unavailable",
+                "{method}: {body}"
+            );
+        }
+    }
+    old.script(RECEIPT, json!({ "error": refusal("its own") }));
+    assert_eq!(
+        outcome(&client, RECEIPT, json!([canonical(LAST)])).await,
+        "its_own"
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_is_swapped_serves_nothing_from_the_next_call_on() {
+    let (client, old, _new) = moved(&[]).await;
+    let up = &client.gateway.relay.metrics.history_up;
+    until("the old node is up", || up.get() == 1).await;
+    old.ledger().chain = 3;
+    assert_eq!(
+        outcome(&client, "eth_getLogs", since(LAST)).await,
+        "history_unavailable"
+    );
+    until_warned(&client, "history_of_other_chain").await;
+    assert_eq!(up.get(), 0);
+    old.ledger().chain = OLD;
+    assert!(
+        outcome(&client, "eth_getLogs", since(LAST))
+            .await
+            .is_array()
+    );
+}
+
+#[tokio::test]
+async fn new_transactions_do_not_depend_on_the_old_node() {
+    for hangs in [false, true] {
+        let (client, old, new) = moved(&[]).await;
+        match hangs {
+            true => old.ledger().hangs = true,
+            false => old.node.fail().await,
+        }
+        let (pooled, dropped) = (B256::repeat_byte(8), B256::repeat_byte(9));
+        new[0].ledger().pooled = Some(pooled);
+        new[1].ledger().dropped = Some(dropped);
+        let old_receipt = || outcome(&client, RECEIPT, json!([canonical(LAST)]));
+        let polls = async {
+            // Whichever node is asked first.
+            for hash in [pooled, pooled, pooled, dropped, dropped, dropped] {
+                assert_eq!(outcome(&client, RECEIPT, json!([hash])).await, Value::Null);
+            }
+        };
+        tokio::select! {
+            () = polls => {}
+            _ = old_receipt(), if hangs => panic!("the polls outlasted a call that waited for the old node"),
+        }
+        assert_eq!(old_receipt().await, "history_unavailable");
+        until_warned(&client, "history_unreachable").await;
+        let ready = client
+            .http
+            .get(format!("{}/readyz", client.url))
+            .send()
+            .await;
+        assert_eq!(ready.unwrap().status(), StatusCode::OK);
+    }
+}
+
+#[tokio::test]
+async fn a_late_transaction_is_reported_except_in_a_rehearsal() {
+    let (client, old, _new) = moved(&[]).await;
+    let warnings = &client.gateway.warnings;
+    until_warned(&client, "history_not_frozen").await;
+    assert_eq!(*warnings.borrow(), [Warning::HistoryNotFrozen(LAST + 2)]);
+    old.ledger().chain_id += 1;
+    until("the warning ends", || warnings.borrow().is_empty()).await;
+}
