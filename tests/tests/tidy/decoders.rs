@@ -139,6 +139,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "answers of the chain's own nodes, bounded in size",
     ),
     (
+        "gateway/src/history/answer.rs",
+        "answers of the node that the operator names, bounded in size",
+    ),
+    (
         "gateway/src/pin.rs",
         "the gateway's own file, which its tests damage",
     ),
@@ -210,6 +214,18 @@ const EXCEPT: &[(&str, &str)] = &[
     (
         "tools/src/up/docker/start.rs",
         "the status of the registry, which `registry-status` covers",
+    ),
+    (
+        "tools/genesis/src/import/heights.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
+        "tools/genesis/src/import/download/pages.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
+        "tools/genesis/src/import/download/journal.rs",
+        "a file of the same command; one that cannot be read counts as none",
     ),
     (
         "tools/genesis/src/alloc.rs",

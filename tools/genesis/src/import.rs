@@ -1,4 +1,4 @@
-//! `axolotl genesis import`: a template from the genesis of another client, and from a dump of its state.
+//! `axolotl genesis import`: a template from the genesis of another client, and from its state in a dump or a running node.
 //!
 //! ```text
 //! genesis ──reader──▶ fields ──translate──▶ settings and report ──▶ template ──▶ checked as `up` does
@@ -11,8 +11,11 @@
 mod accounts;
 mod allow_lists;
 mod contracts;
+mod download;
 mod fields;
 mod format;
+mod heights;
+mod old_node;
 mod own;
 mod reader;
 mod report;
@@ -23,18 +26,21 @@ mod translate;
 
 use std::{
     fs::{self, File},
-    io::{BufWriter, ErrorKind, Read, Write},
+    io::{self, BufWriter, Cursor, ErrorKind, Read, Write},
+    mem,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::{
-    options::{self, OutputArgs, WalletArgs},
+    options::{self, OutputArgs, RpcTokenArgs, WalletArgs},
     output::{self, Usage},
 };
 use axolotl_ledger::{
-    TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS, standard_contracts::Selection,
+    ChainSpec, TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS,
+    standard_contracts::Selection,
 };
 use axolotl_service::user_file;
 use clap::Args;
@@ -42,8 +48,11 @@ use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
 
 use self::{
-    accounts::{Accounts, TemplateWriter},
+    accounts::{Accounts, StateFault, TemplateWriter},
+    download::Download,
     fields::{Fields, SettingFault},
+    heights::Ancestry,
+    old_node::OldNode,
     report::{Reason, Report},
     translate::{Client, Translation},
 };
@@ -52,20 +61,37 @@ use super::{
     read_template_in, warn_of, warn_of_deployer,
 };
 
+/// Largest file for `--keep-heights`: 256 blocks with some thousand transaction hashes each.
+const MAX_BLOCKS_FILE_BYTES: u64 = 64 << 20;
+/// Room for the first line of a dump, also in UTF-16.
+const FIRST_LINE_BYTES: u64 = 1 << 10;
+
 /// Arguments of `axolotl genesis import`.
 #[derive(Args, Clone, Debug)]
 pub struct ImportArgs {
     /// Genesis file of the old chain. A state of anvil needs none, but --chain-id.
-    #[arg(required_unless_present_all = ["state", "chain_id"])]
+    #[arg(required_unless_present_all = ["state", "chain_id"], required_unless_present = "from_rpc")]
     file: Option<PathBuf>,
     /// State dump to use instead of the accounts in the genesis: the output of `geth dump`, in either form, or of
     /// `anvil --dump-state` or `axolotl snapshot dump`. It is checked against its state root, if it has one.
     #[arg(long, value_name = "DUMP")]
     state: Option<PathBuf>,
+    /// Read the state from this running node of the old chain, and keep the heights. It needs preimages and
+    /// `debug_accountRange`, or else traces of all blocks. After an interruption, the same command resumes.
+    #[arg(long, value_name = "URL", conflicts_with = "state")]
+    from_rpc: Option<String>,
+    /// Continue the old block numbers after the block of --state. Axolotl's dumps name that block. For others, BLOCKS is the
+    /// URL of an old node, or a file with the responses to `eth_getBlockByNumber` for the last 256 blocks.
+    #[arg(long, value_name = "BLOCKS", require_equals = true)]
+    keep_heights: Option<Option<String>>,
+    /// File with the JSON-RPC token of the old node, if it requires one.
+    #[arg(long, value_name = "FILE")]
+    rpc_token_file: Option<PathBuf>,
     /// New file for the template. Its directory needs room for five times the size of the template.
     #[arg(long, value_name = "TEMPLATE")]
     out: PathBuf,
-    /// Chain ID (EIP-155) instead of the old one, which prevents replays while both chains run.
+    /// Chain ID (EIP-155) instead of the old one, which prevents replays while both chains run. This makes the import a
+    /// rehearsal: the old chain need not be frozen.
     #[arg(long, value_name = "ID", value_parser = user_file::value::number)]
     chain_id: Option<u64>,
     /// Block gas limit instead of the old one.
@@ -77,8 +103,8 @@ pub struct ImportArgs {
     /// Time between blocks instead of the old one, up to 1m.
     #[arg(long, value_name = "TIME", value_parser = options::time)]
     block_period: Option<Duration>,
-    /// Last block of the old chain: transitions after it are left out. By default all of them apply. Besu's transitions by
-    /// time apply if their time has passed.
+    /// Last block of the old chain: transitions after it are left out. By default its head if heights are kept;
+    /// otherwise all transitions apply. Besu's transitions by time apply if their time has passed.
     #[arg(long, value_name = "NUMBER", value_parser = user_file::value::number)]
     at_block: Option<u64>,
     /// Unix timestamp at which Osaka activates; 0 from the start. By default as in the old genesis, or never.
@@ -118,9 +144,58 @@ struct Options {
     standard_contracts: Selection,
     at_block: Option<u64>,
     ignore_permissioning: bool,
+    /// The last old blocks, if heights are kept.
+    ancestry: Option<Ancestry>,
+    /// Chain ID of the old node, if one is asked.
+    old_chain_id: Option<u64>,
+    /// Whether the new chain gets another ID than that.
+    is_rehearsal: bool,
+}
+
+impl Options {
+    fn continue_after(&mut self, ancestry: Ancestry) {
+        self.at_block = Some(ancestry.head.number);
+        self.ancestry = Some(ancestry);
+    }
 }
 
 impl ImportArgs {
+    /// Connects to the node that a flag names.
+    fn old_node(&self) -> anyhow::Result<Option<OldNode>> {
+        let (flag, url) = match (&self.from_rpc, &self.keep_heights) {
+            (Some(_), Some(Some(_))) => bail!(Usage(
+                "--from-rpc keeps the heights of its node; omit --keep-heights".to_owned()
+            )),
+            (None, Some(_)) if self.state.is_none() => {
+                bail!(Usage("--keep-heights needs the state of the last block; add --state, or use --from-rpc".to_owned()))
+            }
+            (Some(url), _) => ("--from-rpc", url),
+            (None, Some(Some(url))) if url.contains("://") => ("--keep-heights", url),
+            (None, _) => return Ok(None),
+        };
+        let rpc_token_file = self.rpc_token_file.clone();
+        let token = RpcTokenArgs { rpc_token_file }.read()?;
+        OldNode::connect(flag, url, token.as_ref()).map(Some)
+    }
+
+    /// Reads the blocks that `--keep-heights` names for a dump.
+    fn ancestry(
+        &self,
+        node: Option<&OldNode>,
+        dump: &mut Input<'_>,
+    ) -> anyhow::Result<Option<Ancestry>> {
+        Ok(Some(match (&self.keep_heights, node) {
+            (None, _) => return Ok(None),
+            (Some(_), Some(node)) => node.ancestry(self.at_block)?,
+            (Some(Some(file)), None) => {
+                let text = axolotl_client::read_file(Path::new(file), MAX_BLOCKS_FILE_BYTES)?;
+                Ancestry::of_file(&text, self.at_block).with_context(|| file.clone())?
+            }
+            (Some(None), None) => Ancestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.at_block)
+                .with_context(|| dump.name.clone())?,
+        }))
+    }
+
     fn options(&self) -> anyhow::Result<Options> {
         let floor = self.base_fee_floor.map(|floor| u64::try_from(floor.0));
         let floor = floor
@@ -191,6 +266,7 @@ impl ImportArgs {
             standard_contracts: self.standard_contracts.unwrap_or_default(),
             at_block: self.at_block,
             ignore_permissioning: self.ignore_permissioning,
+            ..Options::default()
         })
     }
 }
@@ -223,6 +299,20 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Returns its first bytes, which stay to be read.
+    fn peek(&mut self, bytes: u64) -> anyhow::Result<Vec<u8>> {
+        let (mut rest, mut first) = (
+            mem::replace(&mut self.content, Box::new(io::empty())),
+            Vec::new(),
+        );
+        rest.by_ref()
+            .take(bytes)
+            .read_to_end(&mut first)
+            .with_context(|| self.name.clone())?;
+        self.content = Box::new(Cursor::new(first.clone()).chain(rest));
+        Ok(first)
+    }
+
     /// Returns its text, and shows how much was read.
     fn text(&mut self, progress: &ProgressBar) -> impl Read {
         begin(progress, "reading", self.bytes);
@@ -237,7 +327,7 @@ fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
     progress.set_message(step);
 }
 
-/// Writes a template, and prints the report. After an error no file is left.
+/// Writes a template, and prints the report. After an error no file is left, except a download that can resume.
 ///
 /// # Errors
 /// When an input is wrong or incomplete, the chain would be less protected than the old one, or nodes would refuse it.
@@ -252,34 +342,57 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
         Ok(())
     };
     check_new()?;
-    let options = args.options()?;
+    let mut options = args.options()?;
     let genesis = args.file.as_deref().map(Input::open).transpose()?;
-    let dump = args.state.as_deref().map(Input::open).transpose()?;
-    let partial = out.with_added_extension("partial");
+    let mut dump = args.state.as_deref().map(Input::open).transpose()?;
+    let node = args.old_node()?;
+    if let Some(node) = &node {
+        options.old_chain_id = Some(node.chain_id);
+        options.is_rehearsal = args.chain_id.is_some_and(|id| id != node.chain_id);
+    }
+    if let Some(dump) = &mut dump
+        && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
+    {
+        options.continue_after(ancestry);
+    }
     let scratch = out.with_file_name(".");
     let cannot_write = || format!("cannot write {}", out.display());
-    let mut file = BufWriter::new(File::create_new(&partial).map_err(
-        |error| match error.kind() {
+    let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
+    let progress = new_bar();
+    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
+    let publish = |partial: &Path, report: Report| {
+        progress.finish_and_clear();
+        let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
+        // Last of all, to see the transactions that arrived during the import.
+        if let Some((node, head)) = frozen.zip(report.old_head) {
+            node.check_frozen(head, &new_bar())?;
+        }
+        check_new()?;
+        fs::rename(partial, out).with_context(cannot_write)?;
+        anyhow::Ok((report, warnings))
+    };
+    let (report, warnings) = if let (Some(node), None) = (&node, &dump) {
+        let download = Download::open(node, out, &progress)?;
+        let outcome = download
+            .import(genesis, &mut options)
+            .and_then(|report| publish(&download.template(), report));
+        if let Err(error) = download.close(outcome.as_ref().err()) {
+            output::note(&format!("warning: {error}"));
+        }
+        outcome?
+    } else {
+        let partial = out.with_added_extension("partial");
+        let file = File::create_new(&partial).map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => anyhow!(
                 "{} exists: another import is running, or was interrupted; remove it",
                 partial.display()
             ),
             _ => anyhow::Error::new(error).context(cannot_write()),
-        },
-    )?);
-    let write = || {
-        let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
-        let report = convert(genesis, dump, &options, &scratch, &mut file, &progress)?;
-        drop(progress);
-        file.flush()
-            .and_then(|()| file.get_ref().sync_all())
-            .with_context(cannot_write)?;
-        let warnings = read_template_in(&partial, &scratch)?.for_new_chain()?;
-        check_new()?;
-        fs::rename(&partial, out).with_context(cannot_write)?;
-        anyhow::Ok((report, warnings))
+        })?;
+        write_template(genesis, dump, &options, &scratch, file, &progress)
+            .and_then(|report| publish(&partial, report))
+            .inspect_err(|_| drop(fs::remove_file(&partial)))?
     };
-    let (report, warnings) = write().inspect_err(|_| drop(fs::remove_file(&partial)))?;
     if args.standard_contracts == Some(Selection::All) {
         warn_of_deployer();
     }
@@ -295,12 +408,64 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
         "\n{}",
         args.offline.next_step(out, report.chain_id)
     ));
+    if let Some(head) = report.old_head {
+        output::note(&format!(
+            "To serve the blocks up to {}, keep a node of the old chain running, and name it in the gateway's HISTORY_URL",
+            head.number
+        ));
+    }
     Ok(())
+}
+
+/// Runs [`convert`], and syncs the file.
+fn write_template(
+    genesis: Option<Input<'_>>,
+    dump: Option<Input<'_>>,
+    options: &Options,
+    scratch: &Path,
+    file: File,
+    progress: &ProgressBar,
+) -> anyhow::Result<Report> {
+    let mut file = BufWriter::new(file);
+    let report = convert(genesis, dump, options, scratch, &mut file, progress)?;
+    file.flush()
+        .and_then(|()| file.get_ref().sync_all())
+        .map_err(StateFault::Writing)?;
+    Ok(report)
+}
+
+/// Translates the genesis, and checks all that needs no dump, which may take minutes to read.
+fn read_settings(
+    mut genesis: Option<Input<'_>>,
+    has_dump: bool,
+    options: &Options,
+    accounts: &mut Accounts,
+    progress: &ProgressBar,
+) -> anyhow::Result<(Translation, Arc<ChainSpec>)> {
+    let document = match &mut genesis {
+        Some(genesis) => Some(reader::genesis(genesis.text(progress), accounts, has_dump)?),
+        None => None,
+    };
+    let mut translation = match document {
+        Some(document) if has_dump && own::is_own(&document) => own::translate(document, options)?,
+        other => Translation::of(other.map(Fields::of).transpose()?, options, has_dump)?,
+    };
+    if let (Some(Client::Besu), Some(account)) = (translation.report.client, accounts.decimal_nonce)
+    {
+        return Err(SettingFault::Nonce(account).into());
+    }
+    accounts.contracts.check(options, &mut translation.report)?;
+    let mut probe = translation.settings.clone();
+    probe["alloc"] = json!({});
+    // Permissions need an administrator among the accounts.
+    probe["axolotl"]["permissions"] = false.into();
+    let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
+    Ok((translation, spec))
 }
 
 /// Writes the template for a genesis, a dump, or both. Files for sorting go to the directory `scratch`.
 fn convert(
-    mut genesis: Option<Input<'_>>,
+    genesis: Option<Input<'_>>,
     mut dump: Option<Input<'_>>,
     options: &Options,
     scratch: &Path,
@@ -309,36 +474,9 @@ fn convert(
 ) -> anyhow::Result<Report> {
     let mut accounts = Accounts::new(scratch);
     let mut name = genesis.as_ref().map(|genesis| genesis.name.clone());
-    let mut settings = || {
-        let document = match &mut genesis {
-            Some(genesis) => Some(reader::genesis(
-                genesis.text(progress),
-                &mut accounts,
-                dump.is_some(),
-            )?),
-            None => None,
-        };
-        let mut translation = match document {
-            Some(document) if dump.is_some() && own::is_own(&document) => {
-                own::translate(document, options)?
-            }
-            other => Translation::of(other.map(Fields::of).transpose()?, options, dump.is_some())?,
-        };
-        if let (Some(Client::Besu), Some(account)) =
-            (translation.report.client, accounts.decimal_nonce)
-        {
-            return Err(SettingFault::Nonce(account).into());
-        }
-        // Before the dump is read, which may take minutes.
-        accounts.contracts.check(options, &mut translation.report)?;
-        let mut probe = translation.settings.clone();
-        probe["alloc"] = json!({});
-        // Permissions need an administrator among the accounts.
-        probe["axolotl"]["permissions"] = false.into();
-        let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
-        anyhow::Ok((translation, spec))
-    };
-    let (translation, spec) = settings().map_err(|error| in_file(error, name.as_deref()))?;
+    let (translation, spec) =
+        read_settings(genesis, dump.is_some(), options, &mut accounts, progress)
+            .map_err(|error| in_file(error, name.as_deref()))?;
     let Translation {
         mut settings,
         mut allow_lists,
@@ -357,14 +495,7 @@ fn convert(
     let keeps_lists_in_state =
         matches!(report.client, Some(Client::PolygonEdge | Client::SubnetEvm));
     let lists = (keeps_lists_in_state && dump.is_some()).then_some(&mut allow_lists);
-    let written = accounts.write(
-        &mut writer,
-        root,
-        lists,
-        options.standard_contracts,
-        &mut report,
-        progress,
-    );
+    let written = accounts.write(&mut writer, root, lists, options, &mut report, progress);
     let (missing, system) = written.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
     for contract in missing {
         writer.account(&contract.address, &contract.account())?;

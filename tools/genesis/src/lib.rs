@@ -85,11 +85,13 @@ pub enum GenesisCommand {
   axolotl genesis template --chain-id 4245 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=10ether \\
     --administrator 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 --sender 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
     Template(Box<TemplateArgs>),
-    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM, and from a state dump.
+    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM, and from a running node or a state dump.
     ///
-    /// Prints what was mapped, what differs and what has no counterpart. Blocks, receipts and validators do not carry over.
+    /// Prints what was mapped, what differs and what has no counterpart. Validators do not carry over. If heights are kept, the
+    /// gateway serves old blocks and receipts from its HISTORY_URL.
     #[command(after_help = "Examples:
   axolotl genesis import genesis.json --out chain.json
+  axolotl genesis import genesis.json --from-rpc http://old-node:8545 --out continued.json
   geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --out moved.json
   axolotl genesis import --chain-id 31337 --state anvil-state.json --out local.json
   axolotl up --genesis chain.json")]
@@ -356,6 +358,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
         return output::print_json(&json!({
             "template": true,
             "chain_id": spec.chain.id,
+            "origin": spec.origin(),
             "gas_limit": spec.gas_limit,
             "quorum_rule": axolotl.quorum,
             "offline_keys": axolotl.offline_keys,
@@ -376,6 +379,9 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
         ),
         ("Chain id", spec.chain.id.to_string()),
     ];
+    if !spec.origin().is_zero() {
+        facts.push(("Genesis block", spec.origin().to_string()));
+    }
     facts.extend(funds.map(|funds| {
         (
             "Funded accounts",
@@ -447,6 +453,7 @@ fn check(
         output::print_json(&json!({
             "file": args.file,
             "chain_id": spec.chain.id,
+            "origin": spec.origin(),
             "genesis_hash": hash,
             "block_hash": block_hash,
             "template": is_template,
@@ -475,7 +482,7 @@ fn check(
                 hash.map_or_else(pending, |hash| hash.to_string()),
             ),
             (
-                "Block 0",
+                &format!("Block {}", spec.origin()),
                 block_hash.map_or_else(pending, |hash| hash.to_string()),
             ),
             ("Rules", rules),
@@ -688,6 +695,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
     let n = axolotl.validators.len();
     json!({
         "chain_id": spec.chain.id,
+        "origin": spec.origin(),
         "genesis_hash": spec.chain.genesis,
         "block_hash": spec.genesis_block.header.hash_slow(),
         "timestamp": spec.genesis_block.header.timestamp,
@@ -731,7 +739,10 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
     let mut text = table::facts(&[
         ("Chain id", spec.chain.id.to_string()),
         ("Genesis hash", spec.chain.genesis.to_string()),
-        ("Block 0", header.hash_slow().to_string()),
+        (
+            &format!("Block {}", spec.origin()),
+            header.hash_slow().to_string(),
+        ),
         (
             "Time",
             time.map_or("beyond all calendars".to_owned(), output::time_text),

@@ -4,7 +4,7 @@
 //! that they were read with, whose address may come after them, and then accounts with their storage roots.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Write},
     mem,
     path::{Path, PathBuf},
@@ -16,7 +16,7 @@ use axolotl_ledger::{
     forks::FORKS_ADDRESS,
     genesis::history_account,
     permissions::PERMISSIONS_ADDRESS,
-    standard_contracts::{Selection, StandardContract},
+    standard_contracts::StandardContract,
     state::{AccountsRoot, StorageRoot},
 };
 use axolotl_storage::{
@@ -28,9 +28,11 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::{
+    Options,
     allow_lists::{AllowLists, MAX_MEMBERS},
     begin,
     contracts::AffectedContracts,
+    heights::Ancestry,
     own::SystemAccounts,
     report::{MAX_PER_REASON, Reason, Report},
     translate::Client,
@@ -94,6 +96,15 @@ pub(super) enum StateFault {
         found: B256,
         stated: B256,
     },
+    #[error(
+        "the accounts have the state root {found}, but block {number} has {expected}; name the block of the dump with \
+         --at-block, or dump the whole state again"
+    )]
+    OtherBlock {
+        number: u64,
+        found: B256,
+        expected: B256,
+    },
     #[error("the account {0} appears twice")]
     AccountTwice(Address),
     #[error("{0}: the slot {1} appears twice")]
@@ -104,6 +115,19 @@ pub(super) enum StateFault {
     Sorting(#[from] FileError),
     #[error("cannot write the template: {0}")]
     Writing(io::Error),
+}
+
+impl StateFault {
+    /// Returns whether missing preimages can be the cause.
+    pub(super) fn is_incomplete(&self) -> bool {
+        matches!(
+            self,
+            Self::NoPreimage
+                | Self::Storage(_)
+                | Self::Root { .. }
+                | Self::AccountTwice(Address::ZERO)
+        )
+    }
 }
 
 impl From<io::Error> for StateFault {
@@ -214,7 +238,26 @@ impl Accounts {
         }
     }
 
-    /// Writes the accounts, and checks them against the `stated` root. Allow lists in the state replace those in `lists`.
+    /// Visits each account, and each of its slots.
+    pub(super) fn for_each_key(
+        self,
+        mut visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
+    ) -> Result<(), FileError> {
+        let (mut records, mut address) = (self.records.sorted()?, Address::ZERO);
+        while let Some((key, record)) = records.next()? {
+            if key[KIND] == ACCOUNT {
+                address = OldAccount::decode(&record).address;
+            }
+            visit(
+                address,
+                (key[KIND] == SLOT).then(|| B256::from_slice(&record[..32])),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Writes the accounts, and checks them against the `stated` root and that of the old head. Allow lists in the state
+    /// replace those in `lists`.
     /// Returns the standard contracts that are wanted and have no account yet, and what the system accounts of an Axolotl
     /// chain hold.
     pub(super) fn write(
@@ -222,7 +265,7 @@ impl Accounts {
         writer: &mut TemplateWriter<'_>,
         stated: Option<B256>,
         mut lists: Option<&mut AllowLists>,
-        wanted: Selection,
+        options: &Options,
         report: &mut Report,
         progress: &ProgressBar,
     ) -> Result<(Vec<StandardContract>, SystemAccounts), StateFault> {
@@ -238,9 +281,10 @@ impl Accounts {
             report.differs(&format!("alloc.{field}"), Reason::ShortAddress);
         }
         begin(progress, "writing", self.accounts + self.slots);
-        let mut missing = wanted.contracts().to_vec();
+        let mut missing = options.standard_contracts.contracts().to_vec();
         let (mut records, mut by_key) = (self.records.sorted()?, Sorter::new(&self.scratch));
         let history = history_account();
+        let mut last_hashes = options.ancestry.as_ref().map(Ancestry::history_slots);
         let is_own = report.client == Some(Client::Axolotl);
         let mut system = SystemAccounts::default();
         let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND] == SLOT;
@@ -264,8 +308,12 @@ impl Accounts {
             };
             system.has_roles |= address == PERMISSIONS_ADDRESS;
             let is_schedule = is_own && address == FORKS_ADDRESS;
-            // Old block hashes preserve the state root, and each is overwritten before a contract can ask for it.
-            let keeps_storage = is_own || address != history.address;
+            let seeded = last_hashes
+                .take_if(|_| address == history.address)
+                .unwrap_or_default();
+            // Where heights restart, old block hashes only preserve the state root: each is overwritten before a contract
+            // can ask for it.
+            let keeps_storage = is_own || options.ancestry.is_some() || address != history.address;
             if has_storage && !keeps_storage {
                 report.differs(&format!("alloc.{address}"), Reason::BlockHashes);
             }
@@ -296,7 +344,7 @@ impl Accounts {
                 storage.push(B256::from_slice(&key[KIND + 1..]), value);
                 if is_schedule {
                     system.add_schedule_slot(slot, value);
-                } else if keeps_storage {
+                } else if keeps_storage && !seeded.contains_key(&U256::from_be_bytes(slot.0)) {
                     writer.slot(slot.into(), value)?;
                 }
                 if list
@@ -309,6 +357,7 @@ impl Accounts {
                 next = records.next()?;
             }
             if !is_schedule {
+                writer.slots(seeded)?;
                 writer.end_account()?;
             }
             let account = Account {
@@ -331,6 +380,16 @@ impl Accounts {
             progress.inc(1);
         }
         drop(records);
+        if let Some(seeded) = last_hashes {
+            writer.begin_account(
+                &history.address,
+                U256::ZERO,
+                history.account.nonce,
+                &history.code,
+            )?;
+            writer.slots(seeded)?;
+            writer.end_account()?;
+        }
 
         begin(progress, "computing the state root", self.accounts);
         let (accounts, found) = (self.accounts, state_root(by_key.sorted()?, progress)?);
@@ -341,9 +400,20 @@ impl Accounts {
                 stated,
             });
         }
+        if let Some(old) = options
+            .ancestry
+            .as_ref()
+            .filter(|old| old.state_root != found)
+        {
+            return Err(StateFault::OtherBlock {
+                number: old.head.number,
+                found,
+                expected: old.state_root,
+            });
+        }
         let state = &mut report.state;
         (state.accounts, state.slots) = (accounts, self.slots);
-        (state.root, state.root_checked) = (found, stated.is_some());
+        (state.root, state.root_checked) = (found, stated.is_some() || options.ancestry.is_some());
         Ok((missing, system))
     }
 }
@@ -417,6 +487,12 @@ impl<'a> TemplateWriter<'a> {
             ",\"storage\":{"
         };
         write!(self.out, "{before}\n      \"{slot:#x}\":\"{value:#x}\"")
+    }
+
+    fn slots(&mut self, slots: BTreeMap<U256, U256>) -> io::Result<()> {
+        slots
+            .into_iter()
+            .try_for_each(|(slot, value)| self.slot(slot, value))
     }
 
     fn end_account(&mut self) -> io::Result<()> {

@@ -103,6 +103,7 @@ impl AffectedContracts {
         for (purpose, addresses) in &self.0 {
             for address in addresses {
                 let reason = match purpose {
+                    Purpose::Votes if options.ancestry.is_some() => continue,
                     Purpose::Votes => Reason::VoteCheckpoints,
                     // Left from an earlier import, and without effect since.
                     _ if report.client == Some(Client::Axolotl) => continue,

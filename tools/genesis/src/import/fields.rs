@@ -35,7 +35,7 @@ pub(super) enum SettingFault {
     },
     #[error(
         "it has an `axolotl` object, so it needs no import; pass a template to `axolotl up --genesis`, or continue that \
-         chain from a dump with --state"
+         chain with --from-rpc, or from a dump with --state"
     )]
     Own,
     #[error("this is a state dump; pass it as --state, beside a genesis or --chain-id")]
@@ -68,6 +68,10 @@ pub(super) enum SettingFault {
          --administrator and --sender, or pass --ignore-permissioning if the new chain should be open"
     )]
     Permissioning(Address),
+    #[error(
+        "it has chain ID {genesis}, and the node has {node}; pass the genesis and a node of the same chain"
+    )]
+    OtherChain { genesis: u64, node: u64 },
     #[error("it has no chain ID; specify one with --chain-id")]
     NoChainId,
     #[error(

@@ -1,7 +1,7 @@
 //! Continues an Axolotl chain from its own genesis and a dump of its state.
 //!
-//! The accounts stay as they are, so block 0 has the dump's state root. The exception is the account with the schedules of
-//! forks and parameters: it holds heights of the old chain, and no genesis may have it. Its values become settings.
+//! The accounts stay as they are, so a genesis at height 0 has the dump's state root. The exception is the account with the
+//! schedules of forks and parameters: it holds heights of the old chain, and no genesis may have it. Its values become settings.
 
 use alloy_primitives::{B256, U256, keccak256};
 use anyhow::ensure;
@@ -35,7 +35,7 @@ const GOVERNANCE: [&str; 7] = [
     "changeDelayMs",
 ];
 /// Slots of the schedules: one for forks, nine for parameters.
-const SCHEDULE_SLOTS: u8 = 10;
+pub(super) const SCHEDULE_SLOTS: u8 = 10;
 
 /// Returns whether a genesis is one of Axolotl.
 pub(super) fn is_own(document: &Map<String, Value>) -> bool {

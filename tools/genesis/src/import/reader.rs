@@ -3,6 +3,7 @@
 //! | Source | Form |
 //! |---|---|
 //! | `geth dump` | a line `{"root": …}`, then a line for each account, whose `address` follows its `storage` |
+//! | `axolotl snapshot dump` | the same, with its block as `head` in the first line |
 //! | `geth dump --iterative=false`, `debug_accountRange` | `{"root": …, "accounts": {ADDRESS: …}}`, with `next` if another such page follows |
 //! | `anvil --dump-state` | `{"accounts": {ADDRESS: …}}` between blocks and transactions, without a root |
 
@@ -31,6 +32,8 @@ use super::{
 
 /// Longest part of a file that a message quotes, characters.
 const QUOTED_CHARS: usize = 200;
+/// How geth begins the name of an account that it knows by its hash only.
+pub(super) const HASHED_ADDRESS: &str = "pre(";
 /// Hexadecimal digits of an address.
 const ADDRESS_DIGITS: usize = 40;
 /// Beginnings of gzip data: as it is, and as `anvil_dumpState` returns it.
@@ -74,7 +77,7 @@ pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<O
         text.end().map_err(|error| pass.explain(&error))?;
         return Ok(root);
     }
-    if root.is_none() || head.len() > 1 {
+    if root.is_none() || head.keys().any(|name| name != "root" && name != "head") {
         return Err(StateFault::NoDump.into());
     }
     while pass.has_more(&mut text)? {
@@ -180,7 +183,7 @@ impl<'a> Pass<'a> {
 }
 
 /// Returns the beginning of a text from a file, without control characters.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     let shown = text.chars().take(QUOTED_CHARS);
     shown
         .map(|c| {
@@ -292,8 +295,7 @@ impl<'de> Visitor<'de> for Alloc<'_, '_> {
         while let Some(name) = map.next_key::<String>()? {
             let digits = hex_digits(&name).unwrap_or(&name);
             let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
-            // What geth writes for an address that it knows by its hash only.
-            let address = match name.starts_with("pre(") {
+            let address = match name.starts_with(HASHED_ADDRESS) {
                 true => Err(StateFault::NoPreimage),
                 false if is_short => {
                     read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(at(&name))

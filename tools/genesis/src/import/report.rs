@@ -8,7 +8,7 @@ use axolotl_ledger::Role;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::translate::Client;
+use super::{heights::OldHead, translate::Client};
 use crate::permissions::Members;
 
 /// Most entries with one reason: a dump may have it for each account.
@@ -18,7 +18,7 @@ pub(super) const MAX_PER_REASON: usize = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {
-    #[error("applies from block 0, because block numbers start again")]
+    #[error("applies from the new chain's first block")]
     FromBlockZero,
     #[error("the nearest value that Axolotl allows")]
     Bounded,
@@ -59,10 +59,10 @@ pub(super) enum Reason {
     #[error("validators have no accounts to pay; name one with --fee-recipient")]
     NoRecipient,
     #[error(
-        "the rules of Prague apply from block 0, and those of Osaka from `osakaTime` or --osaka-time"
+        "the rules of Prague apply from the start, and those of Osaka from `osakaTime` or --osaka-time"
     )]
     Forks,
-    #[error("these are the accounts of block 0; pass the current ones with --state")]
+    #[error("these are the accounts of block 0; pass the current ones with --state or --from-rpc")]
     GenesisState,
     #[error("the dump's accounts replace these")]
     Dumped,
@@ -88,7 +88,7 @@ pub(super) enum Reason {
     Unset,
     #[error("Axolotl has its own validators, consensus and peers")]
     Consensus,
-    #[error("block 0 is new")]
+    #[error("the genesis block is new")]
     Header,
     #[error("the base fee follows EIP-1559")]
     FeeMarket,
@@ -113,7 +113,7 @@ pub(super) enum Reason {
     )]
     Governance,
     #[error(
-        "this account holds the schedules of forks and parameters, which became settings; it is left out, so block 0 has \
+        "this account holds the schedules of forks and parameters, which became settings; it is left out, so the genesis has \
          another state root"
     )]
     Schedules,
@@ -132,9 +132,14 @@ pub(super) enum Reason {
     NodePermissioning,
     #[error(
         "this contract uses vote checkpoints; if it has any by block number, mints, delegated transfers and votes fail until \
-         the old height returns"
+         the old height returns; --keep-heights prevents that"
     )]
     VoteCheckpoints,
+    #[error(
+        "the old blocks count nanoseconds, as GoQuorum's Raft does, and the new ones count seconds; a deadline that a \
+         contract stored in nanoseconds is NEVER reached"
+    )]
+    Nanoseconds,
     #[error("the address has fewer than 40 digits, and gets leading zeros as in Besu")]
     ShortAddress,
     #[error(
@@ -197,7 +202,7 @@ pub(super) struct StateSummary {
     pub(super) slots: u64,
     /// State root on the old chain.
     pub(super) root: B256,
-    /// Whether the dump stated that root.
+    /// Whether the dump or the old head stated that root.
     pub(super) root_checked: bool,
 }
 
@@ -217,6 +222,9 @@ pub(super) struct Report {
     /// `None` for a dump without a genesis.
     pub(super) client: Option<Client>,
     pub(super) chain_id: u64,
+    /// The parent of the genesis block, if heights are kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) old_head: Option<OldHead>,
     pub(super) state: StateSummary,
     roles: Option<Roles>,
     pub(super) mapped: Vec<Entry>,
@@ -297,7 +305,9 @@ impl fmt::Display for Report {
             root,
             root_checked,
         } = &self.state;
-        let check = if *root_checked {
+        let check = if self.old_head.is_some() {
+            "as in the last old block"
+        } else if *root_checked {
             "as the dump states"
         } else {
             "none was given to check it against"
@@ -314,6 +324,12 @@ impl fmt::Display for Report {
             ),
             ("Old state root", format!("{root} ({check})")),
         ]);
+        if let Some(OldHead { number, hash, .. }) = self.old_head {
+            facts.extend([
+                ("Last old block", format!("{number} ({hash})")),
+                ("Genesis block", (number + 1).to_string()),
+            ]);
+        }
         if let Some(roles) = &self.roles {
             let administrators: Vec<String> = roles
                 .administrators

@@ -20,9 +20,9 @@ const C: Address = Address::repeat_byte(0xc3);
 const D: Address = Address::repeat_byte(0xd4);
 
 #[derive(Parser)]
-struct Line {
+pub(super) struct Line {
     #[command(flatten)]
-    args: ImportArgs,
+    pub(super) args: ImportArgs,
 }
 
 #[derive(Debug)]
@@ -480,14 +480,14 @@ fn faults_of_a_genesis_name_their_cause() {
 }
 
 /// The state of an old chain. Its roots come from the ledger's trie in memory, which the import does not use.
-struct Old {
-    root: B256,
+pub(super) struct Old {
+    pub(super) root: B256,
     state: StateDiff,
     /// As geth writes them.
-    accounts: Vec<Value>,
+    pub(super) accounts: Vec<Value>,
 }
 
-fn old() -> Old {
+pub(super) fn old() -> Old {
     let code = |number: u8| vec![number; usize::from(number % 3)];
     let slots = |number: u8| {
         (0..u64::from(number % 3) * 20)
@@ -530,7 +530,7 @@ fn old() -> Old {
 
 impl Old {
     /// `geth dump`: the address follows the storage.
-    fn lines(&self) -> String {
+    pub(super) fn lines(&self) -> String {
         let line = |account: &Value| {
             let names = [
                 "balance", "nonce", "root", "codeHash", "code", "storage", "address", "key",

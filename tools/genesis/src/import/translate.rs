@@ -219,6 +219,17 @@ impl Translation {
     /// Applies the flags, which outrank the genesis.
     pub(super) fn with_flags(mut self, options: &Options) -> Result<Self, SettingFault> {
         let (settings, report) = (&mut self.settings, &mut self.report);
+        if let Some(node) = options.old_chain_id {
+            match settings["config"]["chainId"].as_u64() {
+                Some(genesis @ 1..) if genesis != node => {
+                    return Err(SettingFault::OtherChain { genesis, node });
+                }
+                _ => settings["config"]["chainId"] = node.into(),
+            }
+        }
+        if let Some(ancestry) = &options.ancestry {
+            ancestry.apply(settings, report);
+        }
         for given in &options.assignments {
             report.supersede(given.field);
             report.translated(given.flag, None, given.field, given.value.clone(), None);

@@ -1,0 +1,142 @@
+//! An append-only file with a checkpoint: its valid length, and the cursor at which its writer resumes.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, BufWriter, Seek, SeekFrom, Write},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use axolotl_storage::files::{At, FileError, read_if_there, remove_if_there, write_atomic};
+use serde::{Serialize, de::DeserializeOwned};
+
+/// Most work that a crash loses. Each checkpoint costs three syncs.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
+/// A checkpoint has a few numbers and hashes.
+const MAX_CHECKPOINT_BYTES: u64 = 4 << 10;
+
+pub(super) struct Journal<C: Serialize> {
+    path: PathBuf,
+    file: BufWriter<File>,
+    /// Length and cursor at the last commit.
+    committed: Option<(u64, C)>,
+    saved_at: Instant,
+}
+
+impl<C: Serialize> Journal<C> {
+    /// Opens a journal at its checkpoint. Without a usable one, it is empty.
+    pub(super) fn open(path: &Path) -> Result<Self, FileError>
+    where
+        C: DeserializeOwned,
+    {
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .at("open", path)?;
+        let length = file.metadata().at("read", path)?.len();
+        let committed = load::<(u64, C)>(&checkpoint(path))?.filter(|(valid, _)| *valid <= length);
+        let mut journal = Self {
+            path: path.to_owned(),
+            file: BufWriter::new(file),
+            committed,
+            saved_at: Instant::now(),
+        };
+        journal.roll_back()?;
+        Ok(journal)
+    }
+
+    pub(super) fn cursor(&self) -> Option<&C> {
+        self.committed.as_ref().map(|(_, cursor)| cursor)
+    }
+
+    pub(super) fn committed_bytes(&self) -> u64 {
+        self.committed.as_ref().map_or(0, |(length, _)| *length)
+    }
+
+    /// Drops what was written since the last commit.
+    pub(super) fn roll_back(&mut self) -> Result<(), FileError> {
+        self.file.flush().at("write", &self.path)?;
+        self.file
+            .get_ref()
+            .set_len(self.committed_bytes())
+            .at("truncate", &self.path)
+    }
+
+    /// Returns all that was written from `offset` on.
+    pub(super) fn read_from(&mut self, offset: u64) -> Result<impl BufRead + use<C>, FileError> {
+        self.file.flush().at("write", &self.path)?;
+        let mut file = File::open(&self.path).at("open", &self.path)?;
+        file.seek(SeekFrom::Start(offset)).at("read", &self.path)?;
+        Ok(BufReader::new(file))
+    }
+
+    /// Keeps what was written; work resumes at `cursor`.
+    pub(super) fn commit(&mut self, cursor: C) -> Result<(), FileError> {
+        self.file.flush().at("write", &self.path)?;
+        let length = self.file.get_ref().metadata().at("read", &self.path)?.len();
+        self.committed = Some((length, cursor));
+        if self.saved_at.elapsed() >= CHECKPOINT_INTERVAL {
+            self.save_checkpoint()?;
+        }
+        Ok(())
+    }
+
+    fn save_checkpoint(&mut self) -> Result<(), FileError> {
+        if let Some(committed) = &self.committed {
+            self.file.get_ref().sync_data().at("sync", &self.path)?;
+            save(&checkpoint(&self.path), committed)?;
+            self.saved_at = Instant::now();
+        }
+        Ok(())
+    }
+}
+
+impl<C: Serialize> Write for Journal<C> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file
+            .write(bytes)
+            .at("write", &self.path)
+            .map_err(io::Error::other)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file
+            .flush()
+            .at("write", &self.path)
+            .map_err(io::Error::other)
+    }
+}
+
+impl<C: Serialize> Drop for Journal<C> {
+    fn drop(&mut self) {
+        // If this fails, the previous checkpoint is still valid.
+        let _ = self.save_checkpoint();
+    }
+}
+
+fn checkpoint(journal: &Path) -> PathBuf {
+    journal.with_extension("checkpoint")
+}
+
+pub(super) fn has_checkpoint(journal: &Path) -> bool {
+    checkpoint(journal).exists()
+}
+
+pub(super) fn remove(journal: &Path) -> Result<(), FileError> {
+    remove_if_there(&checkpoint(journal))?;
+    remove_if_there(journal).map(drop)
+}
+
+/// Reads what [`save`] wrote. A damaged file counts as none.
+pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
+    let bytes = read_if_there(path, MAX_CHECKPOINT_BYTES)?;
+    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+pub(super) fn save(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    write_atomic(
+        path,
+        &serde_json::to_vec(value).expect("numbers and hashes are JSON"),
+    )
+}

@@ -1,0 +1,209 @@
+mod support;
+
+use std::io::Write;
+
+use alloy_eips::eip2935::HISTORY_STORAGE_ADDRESS;
+use alloy_primitives::{U64, U256};
+use axolotl_client::output::Usage;
+use serde_json::{Value, json};
+
+use self::support::{HEAD, Kind, Known, Site, TIME, hash};
+use super::*;
+use crate::import::{fields::SettingFault, heights::HeightFault, tests::old};
+
+const REPLAY: &str = "trace_replayBlockTransactions";
+
+macro_rules! assert_refused {
+    ($outcome:expr, $fault:pat) => {
+        let error = $outcome.unwrap_err();
+        assert!(matches!(error.downcast_ref(), Some($fault)), "{error:#}");
+    };
+}
+
+/// Checks that a template has the accounts of a plain import, and follows block `head` with so many hashes.
+fn assert_continues(site: &Site, mut template: Value, head: u64, hashes: usize) {
+    assert_eq!(template["number"], json!(U64::from(head + 1)));
+    assert_eq!(template["parentHash"], json!(hash(head)));
+    assert_eq!(template["timestamp"], json!(U64::from(TIME)));
+    let history = template["alloc"]
+        .as_object_mut()
+        .unwrap()
+        .remove(&format!("{HISTORY_STORAGE_ADDRESS:#x}"));
+    let slots = (0..=head).rev().take(hashes).map(|number| {
+        (
+            format!("{:#x}", number % 8191),
+            json!(U256::from_be_bytes(hash(number).0)),
+        )
+    });
+    assert_eq!(history.unwrap()["storage"], Value::Object(slots.collect()));
+    let plain = site
+        .import(&["--state", &site.save("plain.jsonl", &old().lines())])
+        .unwrap();
+    assert_eq!(plain.get("number"), None);
+    assert_eq!(template["alloc"], plain["alloc"]);
+}
+
+#[test]
+fn each_client_gives_the_whole_state() {
+    for (kind, known) in [
+        (Kind::Geth, Known::All),
+        (Kind::Geth, Known::Addresses),
+        (Kind::Geth, Known::Nothing),
+        (Kind::GoQuorum, Known::All),
+        (Kind::GoQuorum, Known::Nothing),
+        (Kind::Besu, Known::Nothing),
+    ] {
+        println!("{kind:?}, {known:?}");
+        let site = Site::start(kind, known);
+        let template = site.download(&[]).unwrap();
+        assert_eq!(site.node().count(REPLAY) == 0, known == Known::All);
+        assert!(site.has_only_the_genesis());
+        assert_continues(&site, template, HEAD, 256);
+    }
+}
+
+#[test]
+fn a_short_raft_chain_is_read_without_batches() {
+    let site = Site::start(Kind::GoQuorum, Known::All);
+    site.node().time = TIME * 1_000_000_000 - 1;
+    site.node().head = 7;
+    site.node().takes_batches = false;
+    assert_continues(&site, site.download(&[]).unwrap(), 7, 8);
+}
+
+#[test]
+fn each_step_resumes_at_the_same_block() {
+    for (kind, method, after, journal) in [
+        (Kind::Geth, "debug_accountRange", 2, PAGES),
+        (Kind::Besu, REPLAY, 25, KEYS),
+        (Kind::Besu, "eth_getStorageAt", 300, VALUES),
+    ] {
+        let site = Site::start(kind, Known::All);
+        site.download(&[]).unwrap();
+        let all = site.node().count(method);
+        site.node().fails = Some((method, after));
+        site.download(&[]).unwrap_err();
+        // What a killed process leaves behind.
+        let path = site.path(&format!("chain.json.download/{journal}"));
+        File::options()
+            .append(true)
+            .open(path)
+            .unwrap()
+            .write_all(b"{\"torn")
+            .unwrap();
+        site.save(&format!("chain.json.download/{TEMPLATE}"), "{");
+
+        site.node().fails = None;
+        site.node().head += 3;
+        let template = site.download(&[]).unwrap();
+        assert!(site.node().count(method) < all, "{method}");
+        assert!(site.has_only_the_genesis());
+        assert_continues(&site, template, HEAD, 256);
+    }
+}
+
+#[test]
+fn only_a_rehearsal_may_miss_a_transaction() {
+    let site = Site::start(Kind::Besu, Known::Nothing);
+    assert_refused!(
+        site.download(&["--at-block=389", "--chain-id=4242"]),
+        HeadFault::NotFrozen {
+            head: 389,
+            later: 390
+        }
+    );
+    assert!(site.has_only_the_genesis());
+    site.node().grows = true;
+    assert_eq!(
+        site.download(&["--chain-id=5"]).unwrap()["config"]["chainId"],
+        5
+    );
+
+    site.node().grows = true;
+    assert_refused!(
+        site.download(&[]),
+        HeadFault::NotFrozen {
+            head: 401,
+            later: 402
+        }
+    );
+    let template = site.download(&[]).unwrap();
+    assert_eq!(site.node().count(REPLAY), 1, "only the new block is traced");
+    assert_continues(&site, template, 402, 256);
+}
+
+#[test]
+fn an_incomplete_state_names_its_cause_and_leaves_nothing() {
+    let mut site = Site::start(Kind::Besu, Known::Nothing);
+    let contract = Address::with_last_byte(1).to_string();
+    site.genesis["alloc"][&contract]["storage"].take();
+    assert_refused!(site.download(&[]), IncompleteState::Slots(_));
+    site.genesis["alloc"] = json!({});
+    assert_refused!(
+        site.download(&[]),
+        IncompleteState::Accounts { accounts: 38, .. }
+    );
+    assert!(site.has_only_the_genesis());
+
+    site.node().is_archive = false;
+    let error = site.download(&[]).unwrap_err().to_string();
+    assert!(
+        error.contains("traced 0 of 1") && error.contains("archive node"),
+        "{error}"
+    );
+    assert_refused!(site.download(&["--at-block=401"]), HeadFault::Missing(401));
+    site.genesis["config"]["chainId"] = json!(1);
+    assert_refused!(
+        site.download(&[]),
+        SettingFault::OtherChain {
+            genesis: 1,
+            node: 4242
+        }
+    );
+    assert_eq!(site.node().count("debug_accountRange"), 0);
+    assert!(site.has_only_the_genesis());
+}
+
+#[test]
+fn a_dump_keeps_the_heights_of_a_node_a_file_or_its_first_line() {
+    let site = Site::start(Kind::Geth, Known::All);
+    // Above 2^32, and the ring of hashes wraps around.
+    let head = 8191 * 1_000_000 + 9;
+    site.node().head = head;
+    let dump = site.save("state.jsonl", &old().lines());
+    let with = |blocks: &str| site.import(&["--state", &dump, &format!("--keep-heights={blocks}")]);
+    assert_continues(&site, with(&site.url).unwrap(), head, 256);
+
+    let mut blocks = Vec::from_iter((head - 255..=head).map(|number| site.node().block(number)));
+    let responses = Vec::from_iter(
+        blocks
+            .iter()
+            .map(|block| json!({ "result": block }).to_string()),
+    );
+    let file = site.save(
+        "blocks.json",
+        &format!("\u{feff}{}", responses.join("\r\n")),
+    );
+    assert_continues(&site, with(&file).unwrap(), head, 256);
+    let with_array = |blocks: &[Value]| with(&site.save("blocks.json", &json!(blocks).to_string()));
+    assert_refused!(with_array(&blocks[1..]), HeightFault::Missing(_));
+    assert_refused!(with_array(&[]), HeightFault::NoBlocks(_));
+    blocks[255]["stateRoot"] = json!(hash(0));
+    assert_refused!(with_array(&blocks), StateFault::OtherBlock { .. });
+    blocks[9]["hash"] = json!(hash(0));
+    assert_refused!(with_array(&blocks), HeightFault::Unlinked(_));
+
+    let own = ["--state", &dump, "--keep-heights", "--at-block=1"];
+    assert_refused!(site.import(&own[2..]), Usage(_));
+    assert_refused!(site.import(&own[..3]), HeightFault::Unnamed);
+    let named = json!({ "number": head, "hash": hash(head), "timestamp": TIME });
+    site.save(
+        "state.jsonl",
+        &old()
+            .lines()
+            .replacen('}', &format!(r#","head":{named}}}"#), 1),
+    );
+    assert_continues(&site, site.import(&own[..3]).unwrap(), head, 1);
+    assert_refused!(site.import(&own), HeightFault::OtherHeight(_));
+    assert_eq!(site.import(&own[..2]).unwrap().get("number"), None);
+}

@@ -1,0 +1,225 @@
+//! Finds the addresses and slots that blocks wrote to. Only keys are taken from traces: clients disagree about their values.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{BufRead, Read, Write},
+    ops::RangeInclusive,
+    path::Path,
+};
+
+use alloy_primitives::{Address, B256, U64, U256};
+use anyhow::{Context, bail, ensure};
+use indicatif::ProgressBar;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::{Value, json};
+
+use super::{
+    journal::Journal,
+    keys::{Key, Keys},
+};
+use crate::import::{begin, heights::OldBlock, old_node::OldNode, reader::quoted};
+
+/// Blocks and transactions, in sum, from which on a batch is traced. This bounds the response, unless one block has more.
+const BATCH_WEIGHT: usize = 256;
+/// For one transaction; geth's default is 5 s.
+const TRACE_TIMEOUT: &str = "300s";
+/// A tracer in ES5 that names what a transaction may write, in the form of `prestateTracer`'s diff mode.
+const SCRIPT: &str = r#"{
+  post: {},
+  creatorDepth: 0,
+  account: function (address) {
+    var name = toHex(address);
+    return this.post[name] || (this.post[name] = { storage: {} });
+  },
+  step: function (log) {
+    function operand(index) {
+      return index < log.stack.length() ? log.stack.peek(index).toString(16) : "0";
+    }
+    if (this.creatorDepth) {
+      // Either the init code runs, or it was empty and the address is on the stack.
+      this.account(log.getDepth() > this.creatorDepth ? log.contract.getAddress() : toAddress(operand(0)));
+    }
+    var op = log.op.toString();
+    this.creatorDepth = op === "CREATE" || op === "CREATE2" ? log.getDepth() : 0;
+    if (op === "SSTORE") this.account(log.contract.getAddress()).storage[toHex(toWord(operand(0)))] = true;
+    if (op === "CALL") this.account(toAddress(operand(1)));
+    if (op === "SELFDESTRUCT") this.account(toAddress(operand(0)));
+  },
+  fault: function () {},
+  result: function (transaction) {
+    this.account(transaction.from);
+    this.account(transaction.to);
+    return { post: this.post };
+  }
+}"#;
+
+#[derive(Clone, Copy)]
+enum Tracer {
+    /// Besu and Axolotl.
+    StateDiff,
+    /// geth. Without the diff mode, it omits created contracts.
+    Prestate,
+    /// GoQuorum and old releases of geth, which have no diff mode.
+    Script,
+}
+
+/// The trace of one transaction, by any [`Tracer`].
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Trace {
+    state_diff: Option<BTreeMap<Address, Written>>,
+    result: Option<Diff>,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Diff {
+    post: BTreeMap<Address, Written>,
+}
+
+#[derive(Deserialize)]
+struct Written {
+    #[serde(default)]
+    storage: BTreeMap<U256, IgnoredAny>,
+}
+
+impl Tracer {
+    fn method(self) -> &'static str {
+        match self {
+            Self::StateDiff => "trace_replayBlockTransactions",
+            Self::Prestate | Self::Script => "debug_traceBlockByNumber",
+        }
+    }
+
+    fn options(self) -> Value {
+        match self {
+            Self::StateDiff => json!(["stateDiff"]),
+            Self::Prestate => {
+                json!({ "tracer": "prestateTracer", "tracerConfig": { "diffMode": true }, "timeout": TRACE_TIMEOUT })
+            }
+            Self::Script => json!({ "tracer": SCRIPT, "timeout": TRACE_TIMEOUT }),
+        }
+    }
+
+    /// Returns the keys that the transactions of these blocks wrote.
+    fn keys(self, node: &OldNode, blocks: &[OldBlock]) -> anyhow::Result<BTreeSet<Key>> {
+        let blocks = blocks.iter().filter(|block| !block.transactions.is_empty());
+        let params = blocks
+            .clone()
+            .map(|block| json!([U64::from(block.number()), self.options()]));
+        let (method, mut keys) = (self.method(), BTreeSet::new());
+        for (traces, block) in node
+            .batch::<Vec<Trace>>(method, params.collect())
+            .zip(blocks)
+        {
+            let number = block.number();
+            let traces = traces.with_context(|| format!("block {number}"))?;
+            // Besu returns an empty list, and no error, if it lacks the parent state.
+            let (traced, all) = (traces.len(), block.transactions.len());
+            ensure!(
+                traced >= all,
+                "block {number}: {method} traced {traced} of {all} transactions"
+            );
+            for trace in traces {
+                if let Some(error) = trace.error {
+                    bail!("block {number}: {method}: {}", quoted(&error));
+                }
+                let accounts = trace.state_diff.or(trace.result.map(|diff| diff.post));
+                for (address, written) in accounts.unwrap_or_default() {
+                    keys.extend(Key::all(
+                        address,
+                        written.storage.into_keys().map(B256::from),
+                    ));
+                }
+            }
+        }
+        Ok(keys)
+    }
+}
+
+/// Adds the keys of these blocks to `keys`, by way of the journal at `path`, whose cursor is the next height.
+pub(super) fn collect(
+    node: &OldNode,
+    heights: RangeInclusive<u64>,
+    path: &Path,
+    keys: &mut Keys,
+    progress: &ProgressBar,
+) -> anyhow::Result<()> {
+    let mut journal = Journal::<u64>::open(path)?;
+    let (first, last) = (*journal.cursor().unwrap_or(heights.start()), *heights.end());
+    begin(progress, "tracing blocks", (last + 1).saturating_sub(first));
+    let mut tracers = [Tracer::StateDiff, Tracer::Prestate, Tracer::Script];
+    let (mut batch, mut weight) = (Vec::new(), 0);
+    for block in node.blocks(first..=last) {
+        let block = block.context("tracing needs all blocks")?;
+        let number = block.number();
+        weight += 1 + block.transactions.len();
+        batch.push(block);
+        if weight < BATCH_WEIGHT && number < last {
+            continue;
+        }
+        let mut found = trace(node, &mut tracers, &batch)?;
+        for block in batch.drain(..) {
+            found.extend(payees(node, block)?.into_iter().map(|address| Key {
+                address,
+                slot: None,
+            }));
+            progress.inc(1);
+        }
+        for key in found {
+            journal.write_all(&key.encode())?;
+        }
+        journal.commit(number + 1)?;
+        weight = 0;
+    }
+
+    begin(progress, "sorting", journal.committed_bytes());
+    let (mut records, mut record) = (journal.read_from(0)?, [0; Key::BYTES]);
+    while !records.fill_buf()?.is_empty() {
+        records.read_exact(&mut record)?;
+        keys.add(Key::decode(&record))?;
+        progress.inc(Key::BYTES as u64);
+    }
+    Ok(())
+}
+
+/// Tries the tracers in turn, and leaves the one that works in front.
+fn trace(
+    node: &OldNode,
+    tracers: &mut [Tracer],
+    blocks: &[OldBlock],
+) -> anyhow::Result<BTreeSet<Key>> {
+    let mut failures = Vec::new();
+    for _ in 0..tracers.len() {
+        match tracers[0].keys(node, blocks) {
+            Ok(keys) => return Ok(keys),
+            Err(error) => failures.push(format!("  {error:#}")),
+        }
+        tracers.rotate_left(1);
+    }
+    failures.dedup();
+    bail!(
+        "the node cannot trace its blocks:\n{}\nUse an archive node with Besu's TRACE API or geth's debug API (docs/migration.md).",
+        failures.join("\n")
+    )
+}
+
+/// Returns the accounts that a block pays outside of its transactions.
+fn payees(node: &OldNode, block: OldBlock) -> anyhow::Result<Vec<Address>> {
+    let mut payees = Vec::from_iter(block.miner);
+    for index in 0..block.uncles.len() {
+        let uncle: OldBlock = node.get(
+            "eth_getUncleByBlockHashAndIndex",
+            &json!([block.hash, U64::from(index)]),
+        )?;
+        payees.extend(uncle.miner);
+    }
+    payees.extend(
+        block
+            .withdrawals
+            .into_iter()
+            .flatten()
+            .map(|withdrawal| withdrawal.address),
+    );
+    Ok(payees)
+}

@@ -1,0 +1,203 @@
+//! The last block of the old chain, on which a chain with the same heights begins.
+
+use std::{
+    collections::BTreeMap,
+    io::{BufRead, BufReader},
+};
+
+use alloy_eips::eip2935::HISTORY_SERVE_WINDOW;
+use alloy_primitives::{Address, B256, U64, U256};
+use axolotl_common::origin::MAX_ORIGIN;
+use axolotl_service::user_file;
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::{Value, json};
+
+use super::report::{Reason, Report};
+
+/// Blocks whose hashes `BLOCKHASH` returns.
+const BLOCKHASH_WINDOW: u64 = 256;
+/// GoQuorum's Raft counts nanoseconds. In that unit this is the year 1973; in seconds no clock gets there.
+const MIN_NANOSECOND_TIME: u64 = 100_000_000_000_000_000;
+
+/// Why the heights cannot be kept.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HeightFault {
+    #[error(
+        "the dump does not name its block; pass --keep-heights=URL with a node of the old chain, or --keep-heights=FILE with \
+         its last {BLOCKHASH_WINDOW} blocks"
+    )]
+    Unnamed,
+    #[error("the dump is of block {0}; omit --at-block")]
+    OtherHeight(u64),
+    #[error(
+        "expected the responses to eth_getBlockByNumber for the last {BLOCKHASH_WINDOW} blocks"
+    )]
+    NoBlocks(#[source] Option<serde_json::Error>),
+    #[error(
+        "block {0} is missing; contracts can read the hashes of the last {BLOCKHASH_WINDOW} blocks, so add all of them"
+    )]
+    Missing(u64),
+    #[error(
+        "block {0} is not the parent of the next one; freeze the old chain, and read all blocks from one node"
+    )]
+    Unlinked(u64),
+    #[error("a chain cannot continue after block {0}; the highest origin is {MAX_ORIGIN}")]
+    TooHigh(u64),
+}
+
+/// What the import reads of a result of `eth_getBlockByNumber`. Other fields differ between clients.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OldBlock {
+    number: U64,
+    pub(super) hash: B256,
+    parent_hash: B256,
+    state_root: B256,
+    timestamp: U64,
+    pub(super) miner: Option<Address>,
+    #[serde(default)]
+    pub(super) transactions: Vec<IgnoredAny>,
+    #[serde(default)]
+    pub(super) uncles: Vec<IgnoredAny>,
+    pub(super) withdrawals: Option<Vec<Withdrawal>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Withdrawal {
+    pub(super) address: Address,
+}
+
+impl OldBlock {
+    pub(super) fn number(&self) -> u64 {
+        self.number.to()
+    }
+}
+
+/// The block whose state is imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OldHead {
+    pub(super) number: u64,
+    pub(super) hash: B256,
+    /// In the old chain's unit.
+    timestamp: u64,
+}
+
+/// What a chain needs to continue after the old head.
+#[derive(Debug)]
+pub(super) struct Ancestry {
+    pub(super) head: OldHead,
+    pub(super) state_root: B256,
+    /// From the head backwards.
+    hashes: Vec<B256>,
+}
+
+/// Returns the lowest block whose hash a contract can read in the block after `head`.
+pub(super) fn oldest_readable(head: u64) -> u64 {
+    head.saturating_sub(BLOCKHASH_WINDOW - 1)
+}
+
+impl Ancestry {
+    fn new(head: OldHead, state_root: B256, hashes: Vec<B256>) -> Result<Self, HeightFault> {
+        if head.number >= MAX_ORIGIN {
+            return Err(HeightFault::TooHigh(head.number));
+        }
+        Ok(Self {
+            head,
+            state_root,
+            hashes,
+        })
+    }
+
+    /// Follows the parent hashes from `head` down to `oldest`.
+    pub(super) fn of_blocks(
+        blocks: &[OldBlock],
+        oldest: u64,
+        head: u64,
+    ) -> Result<Self, HeightFault> {
+        let find = |number| {
+            blocks
+                .iter()
+                .find(|block| block.number() == number)
+                .ok_or(HeightFault::Missing(number))
+        };
+        let last = find(head)?;
+        let (mut hashes, mut child) = (vec![last.hash], last);
+        for number in (oldest..head).rev() {
+            let block = find(number)?;
+            if block.hash != child.parent_hash {
+                return Err(HeightFault::Unlinked(number));
+            }
+            hashes.push(block.hash);
+            child = block;
+        }
+        let head = OldHead {
+            number: head,
+            hash: last.hash,
+            timestamp: last.timestamp.to(),
+        };
+        Self::new(head, last.state_root, hashes)
+    }
+
+    /// Reads a sequence of blocks, JSON-RPC responses with blocks, or arrays of either.
+    pub(super) fn of_file(text: &str, at_block: Option<u64>) -> Result<Self, HeightFault> {
+        let malformed = |error| HeightFault::NoBlocks(Some(error));
+        let mut blocks = Vec::new();
+        for value in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
+            let items = match value.map_err(malformed)? {
+                Value::Array(items) => items,
+                item => vec![item],
+            };
+            for item in &items {
+                blocks.push(
+                    OldBlock::deserialize(item.get("result").unwrap_or(item)).map_err(malformed)?,
+                );
+            }
+        }
+        let head = at_block.or(blocks.iter().map(OldBlock::number).max());
+        let head = head.ok_or(HeightFault::NoBlocks(None))?;
+        Self::of_blocks(&blocks, oldest_readable(head), head)
+    }
+
+    /// Reads the first line of `axolotl snapshot dump`. The earlier hashes are in that dump's state.
+    pub(super) fn of_dump(beginning: &[u8], at_block: Option<u64>) -> Result<Self, HeightFault> {
+        #[derive(Deserialize)]
+        struct FirstLine {
+            root: B256,
+            head: OldHead,
+        }
+        let line = BufReader::new(user_file::decoded(beginning)).lines().next();
+        let line = line.and_then(|line| serde_json::from_str(&line.ok()?).ok());
+        let FirstLine { root, head } = line.ok_or(HeightFault::Unnamed)?;
+        if at_block.is_some_and(|number| number != head.number) {
+            return Err(HeightFault::OtherHeight(head.number));
+        }
+        Self::new(head, root, vec![head.hash])
+    }
+
+    /// Returns the hashes as storage of the EIP-2935 contract, which `BLOCKHASH` reads.
+    pub(super) fn history_slots(&self) -> BTreeMap<U256, U256> {
+        let slots = (0..=self.head.number)
+            .rev()
+            .map(|number| U256::from(number % HISTORY_SERVE_WINDOW as u64));
+        slots
+            .zip(self.hashes.iter().map(|hash| U256::from_be_bytes(hash.0)))
+            .collect()
+    }
+
+    /// Makes the genesis the block after the head.
+    pub(super) fn apply(&self, settings: &mut Value, report: &mut Report) {
+        let OldHead {
+            number,
+            hash,
+            mut timestamp,
+        } = self.head;
+        if timestamp >= MIN_NANOSECOND_TIME {
+            timestamp = timestamp.div_ceil(1_000_000_000);
+            report.differs("timestamp", Reason::Nanoseconds);
+        }
+        settings["number"] = json!(U64::from(number + 1));
+        settings["parentHash"] = json!(hash);
+        settings["timestamp"] = json!(U64::from(timestamp));
+        report.old_head = Some(self.head);
+    }
+}
