@@ -50,6 +50,7 @@ export class Network {
   update(status, height) {
     const nodes = Object.values(status.nodes).sort(byLabel);
     say(this.#height, number(height));
+    this.#height.style.setProperty("--characters", number(height).length);
     say(this.#epoch, `${t("epoch")} ${status.epoch}`);
     this.#picture.setAttribute("aria-label", t("network_picture", { count: nodes.length, height }));
     const first = this.#nodes.size === 0;

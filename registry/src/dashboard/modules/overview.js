@@ -50,6 +50,7 @@ export function showFigures(status, height, rates) {
     ["leader", status.leader ?? t("unknown")],
   ];
   show(byId("figures"), figures, ([key]) => key, figure);
+  byId("figures").classList.toggle("long-height", height >= 1e7);
 }
 
 function tolerance({ spare }) {
@@ -113,22 +114,22 @@ export function showQuorum(status) {
 /** What a node fetches: its text, how much is there, and of how much. */
 const FETCHED = new Map([
   ["state", (node, { percent, accounts }) => [t("copies_state", { node, percent, accounts: number(accounts) }), percent, 100]],
-  ["blocks", (node, { height, target }) => [t("fetches_blocks", { node, have: number(height), head: number(target) }), height, target]],
-  ["history", (node, { oldest }) => [t("fetches_history", { node, count: number(oldest - 1) })]],
+  ["blocks", (node, { height, target }, origin) => [t("fetches_blocks", { node, have: number(height), head: number(target) }), Math.max(0, height - origin), target - origin]],
+  ["history", (node, { oldest }, origin) => [t("fetches_history", { node, count: number(oldest - origin - 1) })]],
 ]);
 
 /** Returns the nodes that are on their way, with what they report of it. */
 function joining(status) {
   const isComing = (node) => node.catching_up || ["starting", "syncing"].includes(node.state);
   const coming = Object.values(status.nodes).filter(isComing).sort(byLabel);
-  return coming.map((node) => ({ key: `join ${node.id}`, node: node.id, fetched: node.catching_up }));
+  return coming.map((node) => ({ key: `join ${node.id}`, node: node.id, fetched: node.catching_up, origin: status.origin ?? 0 }));
 }
 
 function work(item) {
   const text = el("span");
   const bar = item.node || item.upgrade ? el("progress", { "aria-label": item.node ?? t("upgrade") }) : null;
   const element = el("li", {}, text, bar);
-  element.update = ({ node, fetched, notice, upgrade }) => {
+  element.update = ({ node, fetched, origin, notice, upgrade }) => {
     if (upgrade) {
       say(text, t("upgrading", upgrade));
       bar.max = Math.max(upgrade.nodes, 1);
@@ -137,7 +138,7 @@ function work(item) {
     }
     if (!node) return say(text, explain(notice));
     const step = FETCHED.get(fetched?.step);
-    const [what, have, all] = step ? step(node, fetched) : [t("joining", { node })];
+    const [what, have, all] = step ? step(node, fetched, origin) : [t("joining", { node })];
     const left = fetched?.left_s ?? null;
     say(text, left === null ? what : `${what}, ${t("remaining", { seconds: number(left) })}`);
     if (have === undefined) return bar.removeAttribute("value");

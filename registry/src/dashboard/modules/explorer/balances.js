@@ -43,7 +43,7 @@ export async function balanceList(gateway, holder) {
   const assets = new Map();
   /** @type {Content[][]} */
   const rows = [];
-  /** @type {{cursor: Position | null, isDone: boolean, completeFrom?: number}} */
+  /** @type {{cursor: Position | null, isDone: boolean, completeFrom?: number, notice?: HTMLElement}} */
   let search = { cursor: null, isDone: false };
   const whole = el("div");
 
@@ -52,11 +52,12 @@ export async function balanceList(gateway, holder) {
       const found = await findTransfers(gateway, { cursor: search.cursor, isOlder: true }, { holder, enough: TRANSFERS });
       for (const asset of found.rows.flatMap(assetsOf)) assets.set(JSON.stringify(asset), asset);
       const cursor = (found.rows.length > TRANSFERS ? found.rows.at(-1)?.position : found.resume) ?? null;
-      search = { cursor, isDone: !cursor, completeFrom: found.completeFrom };
+      search = { cursor, isDone: !cursor, completeFrom: found.completeFrom, notice: found.notice };
     }
     rows.push(...(await readRows(gateway, holder, [...assets.values()].slice(rows.length, rows.length + PAGE))));
     const since = search.cursor?.[0] ?? search.completeFrom;
     whole.replaceChildren(rows.length ? listing("balances", ["token", "name", "standard", "#amount"], rows) : note(t("no_balances")));
+    if (search.notice) whole.append(search.notice);
     if (since) whole.append(note(t("balances_since", { height: number(since) })));
     if (rows.length < assets.size || !search.isDone) whole.append(more);
   }

@@ -6,7 +6,7 @@
 import { el, pairs } from "../dom.js";
 import { number, short } from "../format.js";
 import { epochAt, epochsAfter, readEpochs } from "./epochs.js";
-import { aside, badge, blockLink, card } from "./parts.js";
+import { aside, badge, blockLink, card, note } from "./parts.js";
 import { phrase, t } from "./texts.js";
 import { untrusted } from "./untrusted.js";
 
@@ -19,12 +19,13 @@ const names = (members, tone = "") =>
 /** Returns the validator with a key; one that is unknown goes by the key. @param {Member[]} members @param {string} key @returns {Member} */
 const withKey = (members, key) => members.find((member) => member.public_key === key) ?? { node_id: short(key), public_key: key };
 
-/** Names the validator that built a block, whose key is the `extraData`. @param {Epoch[]} epochs @param {Block} block */
-export function proposer(epochs, block) {
+/** Names the validator that built a block, whose key is the `extraData`. @param {Epoch[]} epochs @param {Block} block @param {number} origin */
+export function proposer(epochs, block, origin) {
   const height = Number(block.number);
+  if (height < origin) return badge(t("old_chain"));
   // A recovery may finalise a block that a validator of an earlier epoch built.
   const candidates = [...(epochAt(epochs, height)?.members ?? []), ...epochsAfter(epochs, height - 1).flatMap(({ left }) => left)];
-  return height ? names([withKey(candidates, block.extraData)]) : null;
+  return height > origin ? names([withKey(candidates, block.extraData)]) : null;
 }
 
 /** Marks the last block of an epoch. @param {Epoch[]} epochs @param {number} height */
@@ -57,9 +58,10 @@ function changeCard(next) {
   return card(t("epoch_begins", { epoch: number(next.number) }), fields);
 }
 
-/** Returns the badge and the cards for a block's page. @param {Gateway} gateway @param {Block} block */
-export async function consensusOf(gateway, block) {
+/** Returns the badge and the cards for a block's page. @param {Gateway} gateway @param {Block} block @param {number} origin */
+export async function consensusOf(gateway, block, origin) {
   const height = Number(block.number);
+  if (height < origin) return { mark: badge(t("old_chain")), cards: [card(t("consensus"), note(phrase("old_block", { block: blockLink(origin) })))] };
   /** @type {[Epoch[], Certificate | null]} */
   const [epochs, certificate] = await Promise.all([readEpochs(gateway), gateway.call("axolotl_getCommitCertificate", block.number)]);
   const epoch = certificate ? epochs.find((each) => each.number === certificate.epoch) : epochAt(epochs, height);
@@ -67,7 +69,7 @@ export async function consensusOf(gateway, block) {
   const since = epoch?.start ? aside(phrase("since_block", { block: blockLink(epoch.start.height) })) : null;
   const fields = pairs([
     [t("epoch"), epochNumber === undefined ? "–" : number(epochNumber), since],
-    ...(height ? [[t("proposer"), proposer(epochs, block)], ...signerFields(certificate, members)] : [[t("validators"), names(members)]]),
+    ...(height > origin ? [[t("proposer"), proposer(epochs, block, origin)], ...signerFields(certificate, members)] : [[t("validators"), names(members)]]),
   ]);
   return { mark: changeBadge(epochs, height), cards: [card(t("consensus"), fields), ...epochsAfter(epochs, height).map(changeCard)] };
 }

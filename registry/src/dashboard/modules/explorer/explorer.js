@@ -20,7 +20,7 @@ import { transactionView } from "./transaction.js";
 import { addToWallet } from "./wallet.js";
 
 const REFRESH_MS = 2_000;
-const BLOCK = /^(\d{1,15}|0x[0-9a-f]{1,12}|0x[0-9a-f]{64}|latest)$/;
+const BLOCK = /^(\d{1,16}|0x[0-9a-f]{1,14}|0x[0-9a-f]{64}|latest)$/;
 
 /**
  * Views by the first part of the URL's fragment. Those with an `id` are the routes of EIP-3091; the others are in the menu.

@@ -10,12 +10,13 @@ import { quantity } from "./hex.js";
 import { blockTable, rowsOf, transactionTable } from "./lists.js";
 import { PAGE, beyond, oldestBlock, pageByPosition, scan } from "./paging.js";
 import { blockLink, card, gwei, heading, note } from "./parts.js";
+import { isFailedRequest, problem, readOrigin } from "./rpc.js";
 import { t } from "./texts.js";
 
 /** Rows of each table on the first page. */
 const LATEST = 12;
-/** eth_feeHistory covers 1,024 blocks. Ten requests search about nine hours of an idle chain. */
-const SEARCH = { maxWidth: 1_024, requests: 10 };
+/** eth_feeHistory covers 1,024 blocks. Ten requests search about nine hours of an idle chain. An old block costs a call of its own. */
+const SEARCH = { maxWidth: 1_024, maxOldWidth: 100, requests: 10 };
 
 /** The latest transactions up to a block. An idle chain is searched for them once, not at each refresh. */
 let latest = { hash: "", rows: /** @type {Row[]} */ ([]) };
@@ -23,12 +24,25 @@ let latest = { hash: "", rows: /** @type {Row[]} */ ([]) };
 /** @param {Gateway} gateway @param {number[]} heights @returns {Promise<Block[]>} */
 const readBlocks = (gateway, heights) => gateway.all(heights.map((height) => ["eth_getBlockByNumber", quantity(height), false]));
 
-/** Finds transactions; the fee history tells which blocks are not empty. @param {Gateway} gateway @param {Range} range */
+/**
+ * Returns the heights of the blocks that are not empty. The old node may have no fee history.
+ * @param {Gateway} gateway @param {number} from @param {number} to @param {boolean} isOld
+ */
+async function usedBlocks(gateway, from, to, isOld) {
+  if (isOld) {
+    const heights = Array.from({ length: to - from + 1 }, (_, at) => from + at);
+    const counts = await gateway.all(heights.map((height) => ["eth_getBlockTransactionCountByNumber", quantity(height)]));
+    return heights.filter((_, at) => Number(counts[at]));
+  }
+  /** @type {{oldestBlock: string, gasUsedRatio?: number[]}} */
+  const history = await gateway.call("eth_feeHistory", quantity(to - from + 1), quantity(to), []);
+  return (history.gasUsedRatio ?? []).flatMap((ratio, at) => (ratio ? [Number(history.oldestBlock) + at] : []));
+}
+
+/** @param {Gateway} gateway @param {Range} range */
 const findTransactions = (gateway, range) =>
-  scan(gateway, range, SEARCH, async (from, to) => {
-    /** @type {{oldestBlock: string, gasUsedRatio?: number[]}} */
-    const history = await gateway.call("eth_feeHistory", quantity(to - from + 1), quantity(to), []);
-    const used = (history.gasUsedRatio ?? []).flatMap((ratio, at) => (ratio ? [Number(history.oldestBlock) + at] : []));
+  scan(gateway, range, SEARCH, async (from, to, isOld) => {
+    const used = await usedBlocks(gateway, from, to, isOld);
     // Enough to exceed a page, even if the cursor's block adds no row.
     const nearest = range.isOlder ? used.slice(-PAGE - 2) : used.slice(0, PAGE + 2);
     return (await readBlocks(gateway, nearest)).filter(Boolean).flatMap(rowsOf);
@@ -87,7 +101,7 @@ export async function transactionsView({ gateway, query }) {
 
 /** @param {Gateway} gateway @param {Range} range */
 async function findBlocks(gateway, range) {
-  const head = Number(await gateway.call("eth_blockNumber"));
+  const [head, origin] = await Promise.all([gateway.call("eth_blockNumber").then(Number), readOrigin(gateway)]);
   /** @param {number} oldest */
   const read = async (oldest) => {
     const start = range.isOlder ? Math.min(range.cursor?.[0] ?? head, head) : Math.max(range.cursor?.[0] ?? 0, oldest);
@@ -96,9 +110,14 @@ async function findBlocks(gateway, range) {
     const rows = blocks.filter(Boolean).map((block) => ({ position: /** @type {[number, number]} */ ([Number(block.number), 0]), block }));
     return { rows: beyond(rows, range), completeFrom: oldest };
   };
-  return read(0).catch(async (error) => {
+  /** @param {any} error */
+  const readUnpruned = async (error) => {
     if (error?.reason !== "block_not_held") throw error;
     return read(await oldestBlock(gateway));
+  };
+  return read(0).catch((error) => {
+    if (!origin || !isFailedRequest(error)) return readUnpruned(error);
+    return read(origin).then(({ rows }) => ({ rows, notice: problem(error, gateway) }), readUnpruned);
   });
 }
 

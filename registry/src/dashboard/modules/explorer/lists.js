@@ -10,6 +10,7 @@ import { readEpochs } from "./epochs.js";
 import { size } from "./hex.js";
 import { functionName } from "./library.js";
 import { addressLink, age, badge, blockLink, ether, gasBar, gwei, icon, listing, transactionLink } from "./parts.js";
+import { outcomeOf, readOrigin } from "./rpc.js";
 import { t } from "./texts.js";
 
 /** @typedef {{position: Position, hash: string, timestamp: string, transaction?: Transaction, receipt?: Receipt}} Row */
@@ -38,7 +39,7 @@ export function method({ to, input, value, authorizationList }) {
 
 /** @param {Receipt | undefined} receipt */
 function statusMark(receipt) {
-  const status = !receipt ? "unknown" : Number(receipt.status) ? "succeeded" : "reverted";
+  const status = outcomeOf(receipt);
   return el("span", { class: `mark ${status}`, role: "img", "aria-label": t(status), title: t(status) }, icon(MARKS[status]));
 }
 
@@ -55,7 +56,7 @@ export async function transactionTable(gateway, rows, own) {
   };
   await Promise.all([complete("transaction", "eth_getTransactionByHash"), complete("receipt", "eth_getTransactionReceipt")]);
   const cells = rows.map(({ position, hash, timestamp, transaction, receipt }) => {
-    const to = transaction?.to ?? (receipt && Number(receipt.status) ? receipt.contractAddress : null);
+    const to = transaction?.to ?? (receipt && outcomeOf(receipt) !== "reverted" ? receipt.contractAddress : null);
     return [
       [statusMark(receipt), transactionLink(hash)],
       transaction ? method(transaction) : null,
@@ -72,15 +73,15 @@ export async function transactionTable(gateway, rows, own) {
 /** @param {Gateway} gateway @param {Block[]} blocks */
 export async function blockTable(gateway, blocks) {
   // A token may exclude `axolotl_`. The list then has keys for names, and a block's page says why.
-  const epochs = await readEpochs(gateway).catch(() => []);
+  const [epochs, origin] = await Promise.all([readEpochs(gateway).catch(() => []), readOrigin(gateway)]);
   const cells = blocks.map((block) => [
     [blockLink(block.number), changeBadge(epochs, Number(block.number))],
     age(block.timestamp),
-    proposer(epochs, block),
+    proposer(epochs, block, origin),
     addressLink(block.miner),
     el("span", { class: block.transactions.length ? null : "muted" }, number(block.transactions.length)),
     gasBar(block.gasUsed, block.gasLimit),
-    gwei(block.baseFeePerGas),
+    block.baseFeePerGas ? gwei(block.baseFeePerGas) : "–",
   ]);
   return listing("blocks", ["block", "age", "proposer", "fee_recipient", "#count", "#gas_used", "#base_fee"], cells);
 }

@@ -6,6 +6,7 @@ import { CallError } from "../chain.js";
 import { el } from "../dom.js";
 import { number } from "../format.js";
 import { note } from "./parts.js";
+import { isFailedRequest, problem, readOrigin } from "./rpc.js";
 import { t } from "./texts.js";
 
 /**
@@ -18,6 +19,7 @@ import { t } from "./texts.js";
  * @property {Row[]} rows nearest to the cursor first; more than a page if the list continues
  * @property {Position} [resume] where a search stopped before it had a page
  * @property {number} [completeFrom] the first block that could be searched, if older ones are missing
+ * @property {HTMLElement} [notice] why the blocks below the origin are missing
  */
 
 export const PAGE = 25;
@@ -42,31 +44,35 @@ export function beyond(rows, { cursor, isOlder }) {
 
 /**
  * Searches windows of blocks until it has more than `enough` rows, or has used its requests.
+ * No window spans the origin, so this chain's rows are found without the old node.
  * @template {{position: Position}} Row
- * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, requests: number, enough?: number}} limits
- * @param {(from: number, to: number) => Promise<Row[]>} read @returns {Promise<Found<Row>>}
+ * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, maxOldWidth?: number, requests: number, enough?: number}} limits
+ * @param {(from: number, to: number, isOld: boolean) => Promise<Row[]>} read @returns {Promise<Found<Row>>}
  */
-export async function scan(gateway, range, { maxWidth, requests, enough = PAGE }, read) {
+export async function scan(gateway, range, { maxWidth, maxOldWidth = maxWidth, requests, enough = PAGE }, read) {
   const { cursor, isOlder } = range;
-  const head = Number(await gateway.call("eth_blockNumber"));
+  const [head, origin] = await Promise.all([gateway.call("eth_blockNumber").then(Number), readOrigin(gateway)]);
   let [low, high] = isOlder ? [1, Math.min(cursor?.[0] ?? head, head)] : [Math.max(cursor?.[0] ?? 1, 1), head];
   let width = GROWTH;
   /** @type {Found<Row>} */
   const found = { rows: [] };
   for (let left = requests; low <= high && found.rows.length <= enough; left--) {
     if (left === 0) return { ...found, resume: found.rows.at(-1)?.position ?? (isOlder ? [high + 1, -1] : [low, -1]) };
-    const [from, to] = isOlder ? [Math.max(low, high - width + 1), high] : [low, Math.min(high, low + width - 1)];
+    const isOld = (isOlder ? high : low) < origin;
+    if (isOld) width = Math.min(width, maxOldWidth);
+    const [first, last] = isOld ? [low, Math.min(high, origin - 1)] : [Math.max(low, origin), high];
+    const [from, to] = isOlder ? [Math.max(first, last - width + 1), last] : [first, Math.min(last, first + width - 1)];
     try {
-      found.rows = found.rows.concat(beyond(await read(from, to), range));
+      found.rows = found.rows.concat(beyond(await read(from, to, isOld), range));
       [low, high] = isOlder ? [low, from - 1] : [to + 1, high];
       width = Math.min(width * GROWTH, maxWidth);
     } catch (error) {
-      if (!(error instanceof CallError)) throw error;
-      if (error.reason === "block_not_held") {
+      if (error instanceof CallError && TOO_WIDE.includes(error.code) && from < to) width = Math.ceil((to - from) / GROWTH);
+      else if (isOld && isFailedRequest(error)) [low, found.notice] = [origin, problem(error, gateway)];
+      else if (error instanceof CallError && error.reason === "block_not_held") {
         low = found.completeFrom = await oldestBlock(gateway);
         if (low <= from) throw error;
-      } else if (TOO_WIDE.includes(error.code) && from < to) width = Math.ceil((to - from) / GROWTH);
-      else throw error;
+      } else throw error;
     }
   }
   return found;
@@ -80,7 +86,7 @@ export const oldestBlock = async (gateway) => Number((await gateway.call("eth_ca
 
 /** @param {string | null} text @returns {Position | null} */
 function position(text) {
-  const [, block, index] = /^(\d{1,15})\.(-1|\d{1,9})$/.exec(text ?? "") ?? [];
+  const [, block, index] = /^(\d{1,16})\.(-1|\d{1,9})$/.exec(text ?? "") ?? [];
   return block ? [Number(block), Number(index)] : null;
 }
 
@@ -127,7 +133,8 @@ export async function pageByPosition(query, find, render, empty) {
   ]);
   return [
     hasNewer || hasOlder ? links : null,
-    rows.length ? await render(rows) : note(t(found.resume ? "none_so_far" : isEnd ? empty : "no_further")),
+    rows.length ? await render(rows) : found.notice ? null : note(t(found.resume ? "none_so_far" : isEnd ? empty : "no_further")),
+    found.notice ?? null,
     found.completeFrom && !hasOlder ? note(t("complete_from", { height: number(found.completeFrom) })) : null,
   ];
 }

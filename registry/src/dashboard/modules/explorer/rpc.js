@@ -1,5 +1,6 @@
 // @ts-check
 // What the explorer reads from JSON-RPC, and how it explains a refusal.
+// Data below the origin comes from another client, and may lack the fields of later forks and all of our extensions.
 
 import { CallError, Unreachable } from "../chain.js";
 import { el } from "../dom.js";
@@ -11,7 +12,7 @@ import { untrusted } from "./untrusted.js";
  * @typedef {{chainId: string, address: string, nonce: string, yParity: string, r: string, s: string}} Authorization
  * @typedef {object} Transaction
  * @property {string} hash
- * @property {string} type
+ * @property {string} [type]
  * @property {string} from
  * @property {string | null} to
  * @property {string} value
@@ -26,9 +27,9 @@ import { untrusted } from "./untrusted.js";
  * @property {string} [blockTimestamp]
  * @property {{address: string, storageKeys: string[]}[]} [accessList]
  * @property {Authorization[]} [authorizationList]
- * @typedef {{address: string, topics: string[], data: string, blockNumber: string, blockTimestamp: string, logIndex: string, transactionHash: string}} Log
- * @typedef {{status: string, gasUsed: string, effectiveGasPrice: string, contractAddress: string | null, revertReason?: string, logs: Log[]}} Receipt
- * @typedef {{number: string, hash: string, timestamp: string, miner: string, extraData: string, gasUsed: string, gasLimit: string, baseFeePerGas: string, transactions: string[]}} Block
+ * @typedef {{address: string, topics: string[], data: string, blockNumber: string, blockTimestamp?: string, logIndex: string, transactionHash: string}} Log
+ * @typedef {{status?: string, gasUsed: string, effectiveGasPrice?: string, contractAddress: string | null, revertReason?: string, logs: Log[]}} Receipt
+ * @typedef {{number: string, hash: string, timestamp: string, miner: string, extraData: string, gasUsed: string, gasLimit: string, baseFeePerGas?: string, transactions: string[]}} Block
  *
  * @typedef {{gateway: Gateway, blocks: import("../chain.js").Blocks, id: string, query: URLSearchParams}} Request what a view is asked for
  * @typedef {{title: string, content: (Node | null)[], isLive?: boolean}} View a live one is read again every few seconds
@@ -36,7 +37,24 @@ import { untrusted } from "./untrusted.js";
 
 const METHOD_NOT_FOUND = -32601;
 /** Values of `error.data.reason` that have a text with a remedy. */
-const EXPLAINED = ["no_address_index", "state_not_held", "block_not_held", "method_not_allowed"];
+const EXPLAINED = ["no_address_index", "state_not_held", "block_not_held", "method_not_allowed", "history_unavailable", "no_old_trace"];
+
+/** Returns the height of the genesis block; 0 if the token excludes `axolotl_`. @param {Gateway} gateway @returns {Promise<number>} */
+export const readOrigin = async (gateway) => (await gateway.each("axolotl_status", [[]]))[0]?.origin ?? 0;
+
+/** Fills in `blockTimestamp` where it is missing. @param {Gateway} gateway @param {(Transaction | Log)[]} items */
+export async function addTimestamps(gateway, items) {
+  const undated = items.filter((item) => item.blockNumber && !item.blockTimestamp);
+  const heights = [...new Set(undated.map((item) => item.blockNumber))];
+  const blocks = await gateway.each("eth_getBlockByNumber", heights.map((height) => [height, false]));
+  for (const item of undated) item.blockTimestamp = blocks[heights.indexOf(item.blockNumber)]?.timestamp;
+}
+
+/** Receipts from before Byzantium have no status. @param {Receipt | null | undefined} receipt */
+export const outcomeOf = (receipt) => (!receipt?.status ? "unknown" : Number(receipt.status) ? "succeeded" : "reverted");
+
+/** Whether an error is a failed request, and not a defect. @param {unknown} error */
+export const isFailedRequest = (error) => error instanceof CallError || error instanceof Unreachable;
 
 /** @param {unknown} error @returns {string} */
 function textKey(error) {

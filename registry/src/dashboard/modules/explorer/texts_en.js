@@ -11,7 +11,9 @@ export const texts = {
   no_method: "The gateway or its nodes lack a method that the explorer needs; upgrade them. ({why})",
   no_address_index: "No available node indexes transactions by address. Start an observer, or set ADDRESS_INDEX=true on the nodes. Token transfers do not need the index.",
   state_not_held: "Calls need the state of this block, which no node has: it is older than STATE_HISTORY, or every node joined later by state sync. An archive observer keeps all state.",
-  block_not_held: "No available node holds these blocks: they were pruned, or are still being backfilled. ({why})",
+  block_not_held: "No available node holds these blocks: they were pruned, are still being backfilled, or belong to the old chain. ({why})",
+  history_unavailable: "The old chain's node, which the gateway's HISTORY_URL names, is unavailable. ({why})",
+  no_old_trace: "The old chain's node cannot trace this transaction. It needs debug_traceTransaction with callTracer, and the block's state. ({why})",
   method_not_allowed: "Your token or GATEWAY_METHODS does not allow a method that this page needs. ({why})",
 
   sign_in: "Token required", access_token: "JSON-RPC token", use_token: "Use", forget_token: "Forget token",
@@ -21,6 +23,7 @@ export const texts = {
 
   consensus: "Consensus", epoch: "Epoch", proposer: "Proposer", signers: "Signers", signed_by: "{count} of {all} validators, in round {round}",
   not_signers: "Not in the certificate", quorum_suffices: "A certificate needs only a quorum, so these may have voted too.",
+  old_chain: "Old chain", old_block: "This chain begins at block {block}. Earlier blocks come from a node of the old chain, without certificates.",
   adopted: "None: a recovery or restart adopted this block.", validators: "Validators", since_block: "began after block {block}",
   validator_change: "Validator change", new_epoch: "New epoch", epoch_begins: "Epoch {epoch} begins after this block",
   joined: "Joined", left: "Left", record: "Record", approved_by: "Approved by",

@@ -11,7 +11,9 @@ export const texts = {
   no_method: "Gateway hoặc các nút thiếu một phương thức mà trang tra cứu cần; hãy nâng cấp chúng. ({why})",
   no_address_index: "Không có nút nào lập chỉ mục giao dịch theo địa chỉ. Hãy chạy một nút quan sát, hoặc đặt ADDRESS_INDEX=true cho các nút. Danh sách chuyển token không cần chỉ mục này.",
   state_not_held: "Các lời gọi cần trạng thái của khối này, nhưng không nút nào có: nó cũ hơn STATE_HISTORY, hoặc mọi nút đều tham gia sau bằng đồng bộ trạng thái. Một observer lưu trữ giữ toàn bộ trạng thái.",
-  block_not_held: "Không có nút nào giữ các khối này: chúng đã bị xóa bớt, hoặc vẫn đang được tải về. ({why})",
+  block_not_held: "Không có nút nào giữ các khối này: chúng đã bị xóa bớt, vẫn đang được tải về, hoặc thuộc chuỗi cũ. ({why})",
+  history_unavailable: "Nút của chuỗi cũ, được chỉ định trong HISTORY_URL của gateway, hiện không khả dụng. ({why})",
+  no_old_trace: "Nút của chuỗi cũ không truy vết được giao dịch này. Nút cần có debug_traceTransaction với callTracer, và trạng thái của khối. ({why})",
   method_not_allowed: "Token của bạn hoặc GATEWAY_METHODS không cho phép một phương thức mà trang này cần. ({why})",
 
   sign_in: "Cần token truy cập", access_token: "Token JSON-RPC", use_token: "Dùng", forget_token: "Quên token",
@@ -21,6 +23,7 @@ export const texts = {
 
   consensus: "Đồng thuận", epoch: "Kỷ nguyên", proposer: "Nút đề xuất", signers: "Các nút đã ký", signed_by: "{count} trên {all} validator, ở vòng {round}",
   not_signers: "Không có trong chứng nhận", quorum_suffices: "Chứng nhận chỉ cần đủ túc số, nên các nút này vẫn có thể đã bỏ phiếu.",
+  old_chain: "Chuỗi cũ", old_block: "Chuỗi này bắt đầu từ khối {block}. Các khối trước đó được lấy từ một nút của chuỗi cũ, không kèm chứng chỉ.",
   adopted: "Không có: khối này được tiếp nhận khi khôi phục hoặc khởi động lại chuỗi.", validators: "Các validator", since_block: "bắt đầu sau khối {block}",
   validator_change: "Đổi validator", new_epoch: "Kỷ nguyên mới", epoch_begins: "Kỷ nguyên {epoch} bắt đầu sau khối này",
   joined: "Tham gia", left: "Rời đi", record: "Bản ghi", approved_by: "Bên đã duyệt",

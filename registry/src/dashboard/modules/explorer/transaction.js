@@ -4,6 +4,7 @@
 /** @import { Gateway, Log, Receipt, Request, Transaction, View } from "./rpc.js" */
 /** @import { Token, Transfer } from "./tokens.js" */
 /** @import { Call } from "./trace.js" */
+import { CallError } from "../chain.js";
 import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
 import { authorizationList } from "./authorizations.js";
@@ -12,7 +13,7 @@ import { size } from "./hex.js";
 import { decodeData, decodeEvent } from "./library.js";
 import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, note, stepwise } from "./parts.js";
 import { findWaiting, waitingBadge, whyWaiting } from "./pool.js";
-import { orProblem } from "./rpc.js";
+import { addTimestamps, orProblem, outcomeOf, readOrigin } from "./rpc.js";
 import { hasText, phrase, t } from "./texts.js";
 import { moved, readTokens, tokenLink, transferOf } from "./tokens.js";
 import { callList } from "./trace.js";
@@ -21,12 +22,14 @@ import { abiHint, described, revertData } from "./values.js";
 
 /** A receipt's revert data is cut off at this length. */
 const MAX_REVERT_BYTES = 2048;
+const TONES = { succeeded: "good", reverted: "bad", unknown: "" };
 
 /** @param {Transaction} transaction @param {Receipt | null} receipt */
 function fields(transaction, receipt) {
   const { blockNumber, blockTimestamp, maxFeePerGas, maxPriorityFeePerGas = "0x0", accessList } = transaction;
-  const type = Number(transaction.type);
-  const created = receipt && Number(receipt.status) ? receipt.contractAddress : null;
+  const type = Number(transaction.type ?? 0);
+  const price = receipt?.effectiveGasPrice ?? transaction.gasPrice;
+  const created = receipt && outcomeOf(receipt) !== "reverted" ? receipt.contractAddress : null;
   const keys = accessList?.reduce((sum, entry) => sum + entry.storageKeys.length, 0);
   return pairs([
     [t("hash"), fullHash(transaction.hash)],
@@ -35,7 +38,7 @@ function fields(transaction, receipt) {
     [t("from"), addressLink(transaction.from, { isWhole: true })],
     created ? [t("created"), addressLink(created, { isWhole: true })] : [t("to"), transaction.to ? addressLink(transaction.to, { isWhole: true }) : t("deployment")],
     [t("value"), ether(transaction.value)],
-    receipt && [t("fee"), ether(BigInt(receipt.gasUsed) * BigInt(receipt.effectiveGasPrice)), aside(t("per_gas", { price: gwei(receipt.effectiveGasPrice) }))],
+    receipt && [t("fee"), ether(BigInt(receipt.gasUsed) * BigInt(price)), aside(t("per_gas", { price: gwei(price) }))],
     receipt ? [t("gas_used"), gasBar(receipt.gasUsed, transaction.gas), aside(t("of_limit", { limit: number(transaction.gas) }))] : [t("gas_limit"), number(transaction.gas)],
     maxFeePerGas ? [t("max_fee"), gwei(maxFeePerGas), aside(t("max_tip", { tip: gwei(maxPriorityFeePerGas) }))] : [t("gas_price"), gwei(transaction.gasPrice)],
     [t("nonce"), number(transaction.nonce)],
@@ -44,11 +47,26 @@ function fields(transaction, receipt) {
   ]);
 }
 
+/** Reads the calls. The old node may refuse, or ignore the tracer. @param {Gateway} gateway @param {Transaction} transaction @returns {Promise<Call>} */
+async function readTrace(gateway, { hash, blockNumber }) {
+  /** @param {string} message */
+  const unsupported = (message) => new CallError({ message, data: { reason: "no_old_trace" } });
+  const root = await gateway.call("debug_traceTransaction", hash, { tracer: "callTracer" }).catch(async (error) => {
+    const isOfOldNode = error instanceof CallError && !error.reason && Number(blockNumber) < (await readOrigin(gateway));
+    throw isOfOldNode ? unsupported(error.message) : error;
+  });
+  if (!root?.type) throw unsupported("callTracer");
+  return root;
+}
+
 /** Explains a failure. @param {Gateway} gateway @param {Transaction} transaction @param {string | undefined} reason @param {Promise<Call>} trace */
 async function failure(gateway, { hash, to }, reason, trace) {
   if (reason && size(reason) && size(reason) < MAX_REVERT_BYTES) return revertData(reason, to);
   // A trace may be too large where the error alone is not.
-  const { output = "0x", error } = await trace.catch(async () => ({ output: await gateway.call("ots_getTransactionError", hash), error: undefined }));
+  const { output = "0x", error } = await trace.catch(async (refusal) => {
+    if (refusal.reason === "no_old_trace") throw refusal;
+    return { output: await gateway.call("ots_getTransactionError", hash), error: undefined };
+  });
   if (size(output)) return revertData(output, to);
   return el("p", {}, error ? [untrusted(error), ". "] : null, t("no_revert_data"));
 }
@@ -123,9 +141,9 @@ export async function transactionView(request) {
   if (!transaction) return missingView(request);
   /** @type {Receipt | null} */
   const receipt = transaction.blockNumber ? await gateway.call("eth_getTransactionReceipt", id) : null;
-  /** @type {Promise<Call> | null} */
-  const trace = receipt && gateway.call("debug_traceTransaction", id, { tracer: "callTracer" });
-  const isReverted = receipt !== null && !Number(receipt.status);
+  await addTimestamps(gateway, [transaction]);
+  const trace = receipt && readTrace(gateway, transaction);
+  const outcome = outcomeOf(receipt);
   const transfers = receipt?.logs.flatMap((log) => transferOf(log) ?? []) ?? [];
   const [waiting, ...sections] = await Promise.all([
     // The transaction is worth showing without the reason.
@@ -137,9 +155,8 @@ export async function transactionView(request) {
     trace && section(gateway, "calls", trace.then((root) => callList(gateway, root))).element,
     receipt?.logs.length ? section(gateway, "logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))).filled : null,
   ]);
-  const error = trace && isReverted ? section(gateway, "error", failure(gateway, transaction, receipt?.revertReason, trace)).element : null;
-  const outcome = isReverted ? badge(t("reverted"), "bad") : badge(t("succeeded"), "good");
-  const status = receipt ? outcome : waiting ? waitingBadge(waiting) : badge(t("pending"));
+  const error = trace && outcome === "reverted" ? section(gateway, "error", failure(gateway, transaction, receipt?.revertReason, trace)).element : null;
+  const status = receipt ? badge(t(outcome), TONES[outcome]) : waiting ? waitingBadge(waiting) : badge(t("pending"));
   const why = waiting && el("p", { class: "notice", role: "status" }, whyWaiting(waiting));
   return { title: t("transaction"), content: [heading(t("transaction"), status), why, error, card(null, fields(transaction, receipt)), ...sections], isLive: !receipt };
 }

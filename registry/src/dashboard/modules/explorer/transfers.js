@@ -7,6 +7,7 @@
 import { quantity, word } from "./hex.js";
 import { pageByPosition, scan } from "./paging.js";
 import { addressLink, age, blockLink, listing, transactionLink } from "./parts.js";
+import { addTimestamps } from "./rpc.js";
 import { TRANSFER, TRANSFER_BATCH, TRANSFER_SINGLE, moved, readTokens, tokenLink, transferOf } from "./tokens.js";
 
 /** The index skips blocks without a match, so a window may be wide: 14 requests cover 100 million blocks. */
@@ -22,14 +23,15 @@ function filters(holder) {
 
 /** @param {Gateway} gateway @param {Transfer[]} transfers @param {string | undefined} own */
 async function transferTable(gateway, transfers, own) {
-  const tokens = await readTokens(gateway, transfers.map(({ log }) => log.address));
+  const logs = transfers.map(({ log }) => log);
+  const [tokens] = await Promise.all([readTokens(gateway, logs.map((log) => log.address)), addTimestamps(gateway, logs)]);
   const cells = transfers.map((transfer) => {
     const { log, from, to } = transfer;
     const token = /** @type {Token} */ (tokens.get(log.address));
     return [
       transactionLink(log.transactionHash),
       blockLink(log.blockNumber),
-      age(log.blockTimestamp),
+      log.blockTimestamp ? age(log.blockTimestamp) : null,
       addressLink(from, { own }),
       addressLink(to, { own }),
       moved(transfer, token),
