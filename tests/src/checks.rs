@@ -54,6 +54,15 @@ pub async fn all_present(nodes: &[JsonRpc], acknowledged: &[Acknowledged]) -> an
     Ok(())
 }
 
+/// Returns the height of a node's genesis block.
+///
+/// # Errors
+/// When the node does not answer.
+pub async fn origin(node: &JsonRpc) -> anyhow::Result<u64> {
+    let status = node.call("axolotl_status", serde_json::json!([])).await?;
+    Ok(status["origin"].as_u64().unwrap_or(0))
+}
+
 /// All nodes hold the same chain up to the lowest of their heads.
 ///
 /// # Errors
@@ -64,7 +73,9 @@ pub async fn same_chain(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
         lowest = lowest.min(node.block_number().await?);
     }
     let (first, rest) = nodes.split_first().context("no node to compare")?;
-    for number in lowest.saturating_sub(COMPARED_BLOCKS)..=lowest {
+    let origin = origin(first).await?;
+    ensure!(lowest >= origin, "a head is at {lowest}, below the origin");
+    for number in lowest.saturating_sub(COMPARED_BLOCKS).max(origin)..=lowest {
         let block = first.block(number).await?;
         let block = block.with_context(|| format!("{} has no block {number}", first.url()))?;
         for node in rest {
@@ -95,7 +106,10 @@ pub async fn reach(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
 }
 
 /// Waits until a node has all blocks from `height` on: one that copied a state fetches the older ones afterwards.
-async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
+///
+/// # Errors
+/// After the deadline.
+pub async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
     let what = format!("the blocks from {height} on at {}", node.url());
     // Long runs make so many blocks.
     let deadline = if soak() { 15 * LEVEL } else { LEVEL };

@@ -13,17 +13,14 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
-use axolotl_common::{
-    genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
-    registry_api::{DiscoverResponse, Event, Problem, StatusResponse},
-};
+use axolotl_common::registry_api::{DiscoverResponse, Event, Problem, StatusResponse};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
-    Timers, binaries, calls,
+    Timers, binaries, calls, checks,
     clock::{Clock, TRACER},
-    events,
+    events, files,
     ports::{Ports, free_port},
     processes::{self, Process, Signal},
     setup::{HandNode, Options, states},
@@ -103,10 +100,7 @@ impl Cluster {
             nodes,
             registry_env: vec![timers.variable()],
         })?;
-        let mut template = serde_json::json!({
-            "config": chain_config(DEV_CHAIN_ID),
-            "alloc": dev_alloc(),
-        });
+        let mut template = files::dev_template();
         edit(&mut template);
         let file = cluster.home().join("template.json");
         fs::write(&file, template.to_string())?;
@@ -528,7 +522,7 @@ impl Cluster {
             let what = format!("the first block at {}", client.url());
             wait::until(&what, deadline, async || {
                 let height = client.block_number().await?;
-                ensure!(height > 0, "height {height}");
+                ensure!(height > checks::origin(&client).await?, "height {height}");
                 Ok(())
             })
             .await?;

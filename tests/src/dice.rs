@@ -27,6 +27,11 @@ impl Dice {
         Self(seed)
     }
 
+    /// Returns a second generator of the same seed, whose draws do not shift those of this one.
+    pub fn fork(&self) -> Self {
+        Self(!self.0)
+    }
+
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

@@ -1,8 +1,9 @@
-//! Directories as wholes.
+//! Directories as wholes, and genesis templates.
 
 use std::{fs, os::unix::fs::FileTypeExt, path::Path};
 
 use anyhow::Context;
+use axolotl_common::genesis::{DEV_CHAIN_ID, chain_config, dev_alloc};
 
 /// Copies a directory with everything in it, permissions included. `to` must not be there yet.
 ///
@@ -31,4 +32,20 @@ pub fn enlarge_template(template: &mut serde_json::Value) {
     for number in 100..160 {
         template["alloc"][format!("0x{number:1>40}")] = contract.clone();
     }
+}
+
+/// An origin at which a height that is cut to 32 bits, or a walk from block 0, cannot go unnoticed.
+pub const HIGH_ORIGIN: u64 = 5_000_000_000;
+
+/// Makes the chain of a genesis template begin at a height, on a parent that no node has.
+pub fn set_origin(template: &mut serde_json::Value, origin: u64) {
+    if origin > 0 {
+        template["number"] = format!("{origin:#x}").into();
+        template["parentHash"] = format!("0x{}", "01".repeat(32)).into();
+    }
+}
+
+/// Returns the genesis template of a development chain.
+pub fn dev_template() -> serde_json::Value {
+    serde_json::json!({ "config": chain_config(DEV_CHAIN_ID), "alloc": dev_alloc() })
 }

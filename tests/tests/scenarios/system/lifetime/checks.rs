@@ -112,6 +112,11 @@ pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
 /// Checks that there is one chain with every acknowledged transaction, that its archive is intact, and that every alert is resolved.
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
     let status = settled(&site).await?;
+    ensure!(
+        status.origin.height().0 == site.deployment.origin,
+        "the origin is {}",
+        status.origin
+    );
     let gateway = &site.units[site.all(Kind::Gateway)[0]].url;
     for url in status
         .nodes

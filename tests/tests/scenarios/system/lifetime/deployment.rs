@@ -32,6 +32,8 @@ pub(super) struct Deployment {
     pub(super) secure: bool,
     /// A genesis above 2 MiB.
     pub(super) large: bool,
+    /// Height of the genesis block.
+    pub(super) origin: u64,
     /// A continuous backup in `archive`, which all replicas share. Its password is the token.
     pub(super) archived: bool,
     /// The machine of each validator, then of each spare.
@@ -47,8 +49,20 @@ pub(super) fn registry_dir(unit: &str) -> String {
     format!("{unit}/chain/registry")
 }
 
+/// The default seeds cover every case. Seed 1, which checks every change, begins above 2^32.
+fn draw_origin(dice: &mut Dice) -> u64 {
+    match dice.below(6) {
+        0 => 0,
+        // The chain passes 2^32 during its life.
+        1 => (1 << 32) - 1 - dice.below(50),
+        3 | 4 => 1 + dice.below(100_000_000),
+        _ => (1 << 32) + dice.below(1 << 40),
+    }
+}
+
 impl Deployment {
     pub(super) fn draw(dice: &mut Dice) -> Self {
+        let origin = draw_origin(&mut dice.fork());
         let managed = dice.one_in(3);
         let mut machines = dice.pick(&[[1, 1, 2, 3], [1, 2, 3, 4]]).to_vec();
         for _ in 0..dice.pick(&[0, 1, 2, 2]) {
@@ -62,6 +76,7 @@ impl Deployment {
             offline: false,
             secure: dice.one_in(2),
             large: dice.one_in(3),
+            origin,
             archived: true,
             machines,
         }
@@ -151,14 +166,20 @@ impl Deployment {
             line += " --offline-key $(axolotl authority new-key offline.key --json | jq -r .public_key)";
         }
         shell.run(&line).await?;
+        let file = shell.path().join("chain.json");
+        let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
+        if self.origin > 0 {
+            shell.note(&format!(
+                "add the number {} and a parentHash to chain.json",
+                self.origin
+            ));
+            files::set_origin(&mut template, self.origin);
+        }
         if self.large {
             shell.note("add 60 contracts of 20 kB to chain.json");
-            let file = shell.path().join("chain.json");
-            let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
             files::enlarge_template(&mut template);
-            fs::write(file, template.to_string())?;
         }
-        Ok(())
+        Ok(fs::write(file, template.to_string())?)
     }
 
     /// Adds the registry or its replicas to the members of etcd; returns the `REGISTRY_URL`.

@@ -53,6 +53,11 @@ impl Shell {
         Ok(std::env::var_os(PROGRAM).is_some() && !self.poll(&help).await?.status.success())
     }
 
+    /// As [`Self::lacks`], for a flag of a command.
+    pub(super) async fn lacks_flag(&self, command: &str, flag: &str) -> anyhow::Result<bool> {
+        self.lacks(&format!("{command} | grep -e {flag}")).await
+    }
+
     pub(super) fn note(&self, text: &str) {
         println!("# {:.0?}: {text}", self.started.elapsed());
     }

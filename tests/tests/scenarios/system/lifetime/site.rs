@@ -58,6 +58,9 @@ impl Site {
     pub(super) async fn start(mut deployment: Deployment) -> anyhow::Result<Self> {
         let shell = Shell::new()?;
         deployment.archived &= !shell.lacks("restore").await?;
+        if shell.lacks_flag("genesis import", "--keep-heights").await? {
+            deployment.origin = 0;
+        }
         shell.note(&format!("{deployment:?}"));
         let alerts = watch::Sender::new(BTreeSet::new());
         let open = alerts.clone();

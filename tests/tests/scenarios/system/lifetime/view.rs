@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_tests::{
     application::{Application, REVERTS, SOLD_OUT},
+    checks,
     load::FEES,
     wait,
 };
@@ -40,6 +41,7 @@ impl View {
             failed["revertReason"] == hex::encode_prefixed(SOLD_OUT),
             "{failed}"
         );
+        let origin = checks::origin(&gateway).await?;
         let mut calls = vec![
             (
                 "eth_getTransactionReceipt",
@@ -52,7 +54,7 @@ impl View {
             ("eth_getBlockReceipts", json!([failed["blockNumber"]])),
             (
                 "eth_getLogs",
-                json!([{ "fromBlock": "0x0", "address": logs }]),
+                json!([{ "fromBlock": format!("{origin:#x}"), "address": logs }]),
             ),
             ("axolotl_getTransactionsByAddress", json!([own])),
             ("ots_searchTransactionsBefore", json!([own, 0, 25])),
