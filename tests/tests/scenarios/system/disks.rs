@@ -1,15 +1,15 @@
 //! A chain that outgrows its `DATA_BUDGET`: the forecast warns, one node prunes, and clients still get every block.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
-    Height, NodeId,
+    NodeId,
     registry_api::{NodeState, StatusResponse},
 };
-use axolotl_tests::{cluster::CALL, monitoring::Monitoring, processes, wait};
+use axolotl_tests::{cluster::CALL, files, monitoring::Monitoring, processes, wait};
 use serde_json::{Value, json};
 
 use crate::own_chain::{Machine, receipt};
@@ -75,25 +75,41 @@ fn complete(status: &StatusResponse) -> Vec<u64> {
         .nodes
         .values()
         .filter(|node| node.full_copy && node.is_healthy);
-    let complete = copies.filter(|node| node.oldest_block == Height(1));
+    let complete = copies.filter(|node| node.oldest_block == status.origin.first_block());
     complete.filter_map(|node| node.id.number()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_size_budget_prunes_only_what_the_full_copies_hold() -> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
+    machine.variables = vec![("EMPTY_BLOCK_INTERVAL".into(), "10ms".into())];
+    outgrow_budget(machine, &["--nodes", "3"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_and_backfill_work_at_a_high_origin() -> anyhow::Result<()> {
+    let (machine, mut template) = (Machine::prepare()?, files::dev_template());
+    files::set_origin(&mut template, files::HIGH_ORIGIN);
+    template["axolotl"]["timing"] = json!({ "minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10 });
+    fs::write(
+        machine.cluster.home().join("chain.json"),
+        template.to_string(),
+    )?;
+    outgrow_budget(machine, &["--nodes", "3", "--genesis", "chain.json"]).await
+}
+
+async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<()> {
     let settings = [
         ("DATA_BUDGET", "16m"),
         ("FULL_COPIES", "2"),
         ("NODE_DISK", "1g"),
         ("DISK_FORECAST_WINDOW", "2m"),
-        ("EMPTY_BLOCK_INTERVAL", "10ms"),
         ("HEALTH_CHECK_INTERVAL", "1s"),
     ];
-    machine.variables = settings
-        .map(|(name, value)| (name.into(), value.into()))
-        .into();
-    let (_, gateway) = machine.up(&["--nodes", "3"]).await?;
+    machine
+        .variables
+        .extend(settings.map(|(name, value)| (name.into(), value.into())));
+    let (_, gateway) = machine.up(flags).await?;
     let monitoring = Monitoring::of_registry(&machine.cluster.registry_url(), 3).await?;
     let (hash, height) = send_batch(&gateway).await?;
     // Read now, so that the other batches evict the block from the caches, which would serve it after pruning.

@@ -36,6 +36,7 @@ mod lost_tails;
 mod lost_volumes;
 mod lying_proposer;
 mod measuring;
+mod moving_in;
 mod name_servers;
 mod observers;
 mod offline_keys;

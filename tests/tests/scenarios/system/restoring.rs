@@ -29,9 +29,9 @@ use serde_json::{Value, json};
 use super::backups::shell::{COMMAND, Shell};
 
 /// The variable of a backup to a directory, and the command that restores from there.
-const TO_DIRECTORY: &str = "BACKUP_URL=archive";
-const RESTORE: &str = "restore archive --password-file pass";
-const CONSENTS: &str = "--old-site-is-off --accept-data-loss";
+pub(super) const TO_DIRECTORY: &str = "BACKUP_URL=archive";
+pub(super) const RESTORE: &str = "restore archive --password-file pass";
+pub(super) const CONSENTS: &str = "--old-site-is-off --accept-data-loss";
 
 /// Kills (-9) every process of the chain but those of these nodes.
 async fn kill_all_but(shell: &Shell, spared: &[NodeStatus]) -> anyhow::Result<()> {
@@ -82,7 +82,7 @@ fn archivers(shell: &Shell) -> anyhow::Result<Vec<u32>> {
 }
 
 /// Kills every process, and deletes the home.
-async fn lose_site(shell: &Shell) -> anyhow::Result<()> {
+pub(super) async fn lose_site(shell: &Shell) -> anyhow::Result<()> {
     kill_all_but(shell, &[]).await?;
     Ok(fs::remove_dir_all(shell.path("chain"))?)
 }
@@ -92,7 +92,7 @@ fn is_among(node: &NodeStatus, nodes: &[NodeStatus]) -> bool {
 }
 
 /// Waits until `count` validators vote, none of them with a key of `gone`, and the registry plans no change.
-async fn voters(
+pub(super) async fn voters(
     shell: &Shell,
     count: usize,
     gone: &[NodeStatus],
@@ -179,7 +179,7 @@ fn check_no_chain(shell: &Shell, home: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn number(document: &Value, field: &str) -> anyhow::Result<u64> {
+pub(super) fn number(document: &Value, field: &str) -> anyhow::Result<u64> {
     document[field]
         .as_u64()
         .with_context(|| format!("no {field} in {document}"))
