@@ -52,10 +52,14 @@ class Chain:
         require(done.returncode == 0, f"axolotl {' '.join(command[1:])}: {done.stderr}{done.stdout}")
         return done.stdout
 
-    def start(self, *arguments: object, settings: dict[str, str] | None = None) -> None:
+    def start(self, *arguments: object, settings: dict[str, str] | None = None, origin: int = 0) -> None:
         """Continues the chain in the home, or else starts one from the program's default template."""
         if not self.home.exists():
-            (self.directory / "template.json").write_text(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
+            template = json.loads(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
+            if origin:
+                template |= {"number": hex(origin), "parentHash": "0x" + "01" * 32}
+            (self.directory / "template.json").write_text(json.dumps(template))
+            self.nonce = 0
             arguments += ("--genesis", "template.json")
         self.run("up", "--detach", "--silent", "--timeout", "10m", *arguments, settings=settings)
         self.wait("the validators and spares", is_settled)

@@ -29,6 +29,7 @@ from .chain import (
     voters,
 )
 from .client import Connection, batch, call, calls_per_second, require, until
+from .migration import migration
 
 Figures = Iterator[tuple[str, float]]
 
@@ -191,6 +192,30 @@ def disk(chain: Chain) -> Figures:
     yield "Disk of a node, bytes a transfer", mean(node["bytes"] / node["transactions"] for node in chain.disk_usage())
 
 
+def origin(chain: Chain) -> Figures:
+    """disk, startup time and memory of a chain that begins at height 0, and of one that begins at 80 million"""
+    figures = {}
+    # In either order, since the first start warms the page cache.
+    for first in random.sample([0, 80_000_000], 2):
+        began = time.monotonic()
+        chain.start("--nodes", 1, origin=first)
+        figures[f"First start at origin {first:,}, s"] = time.monotonic() - began
+        for raw in chain.sign([TRANSFER] * chain.scaled(100)):
+            transact(raw)
+        require(height() > first, f"the chain did not begin at {first}")
+        chain.run("down")
+        [node] = chain.disk_usage()
+        figures[f"Disk at origin {first:,}, kB"] = node["bytes"] / 1e3
+        # An index by height could be a sparse file, which only its length shows.
+        figures[f"File lengths at origin {first:,}, kB"] = sum(path.stat().st_size for path in chain.home.glob("nodes/*/data/**/*")) / 1e3
+        began = time.monotonic()
+        chain.start()
+        figures[f"Restart at origin {first:,}, s"] = time.monotonic() - began
+        figures[f"PSS of the node at origin {first:,}, MB"] = max(pss_mb(voters()).values())
+        chain.destroy()
+    yield from sorted(figures.items())
+
+
 def finality(chain: Chain) -> Figures:
     """time to finality at a steady 50 transfers a second"""
     chain.start()
@@ -338,6 +363,7 @@ def upgrade(chain: Chain) -> Figures:
 
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
-    for part in (sequential, reads, transfers, rest, failover, disk, finality, contracts, validators, recovery, hang, state, backup, upgrade)
+    for part in (sequential, reads, transfers, rest, failover, disk, origin, finality, contracts, validators, recovery, hang, state,
+                 backup, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]
