@@ -1,6 +1,7 @@
 //! Settings of the gateway.
 
 use std::{
+    fmt,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -22,8 +23,7 @@ use axolotl_settings::{
     value,
 };
 use clap::Args;
-
-use crate::history::{HistoryConfig, HistoryUrl};
+use reqwest::Url;
 
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -170,6 +170,31 @@ pub enum DevAccounts {
     Always,
     /// Nowhere.
     Never,
+}
+
+/// The old node's URL. It is never shown: its user, path or query may be a credential.
+#[derive(Clone)]
+pub struct HistoryUrl(pub(crate) Url);
+
+impl HistoryUrl {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let url = Url::parse(text).ok()?;
+        matches!(url.scheme(), "http" | "https").then_some(Self(url))
+    }
+}
+
+impl fmt::Debug for HistoryUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HistoryUrl(…)")
+    }
+}
+
+/// Where the old node is, and the limits on its answers.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryConfig {
+    pub(crate) url: HistoryUrl,
+    pub(crate) max_answer_bytes: usize,
+    pub(crate) max_logs: usize,
 }
 
 /// The checked configuration of a gateway.

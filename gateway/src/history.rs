@@ -32,8 +32,6 @@ use axolotl_service::{http_client::Trust, http_server::Connections};
 use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
 
-pub(crate) use self::old_node::HistoryFault;
-pub use self::old_node::HistoryUrl;
 use self::{
     answer::Limits,
     old_node::{OldNode, Session},
@@ -41,17 +39,11 @@ use self::{
 };
 use crate::{
     call::Call,
+    config::HistoryConfig,
     relay::{NODE_WAIT, Relay, Route},
     reply::{Refused, Reply},
+    warnings::HistoryFault,
 };
-
-/// Where the old node is, and the limits on its answers.
-#[derive(Clone, Debug)]
-pub(crate) struct HistoryConfig {
-    pub(crate) url: HistoryUrl,
-    pub(crate) max_answer_bytes: usize,
-    pub(crate) max_logs: usize,
-}
 
 /// The blocks below the origin.
 pub(crate) struct History {

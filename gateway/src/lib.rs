@@ -64,7 +64,6 @@ mod warnings;
 mod watch;
 mod websocket;
 
-pub use config::{Config, DevAccounts, GatewayArgs};
-pub use history::HistoryUrl;
+pub use config::{Config, DevAccounts, GatewayArgs, HistoryUrl};
 pub use metrics::declared_metrics;
 pub use process::run;

@@ -5,10 +5,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use alloy_primitives::B256;
 use axolotl_common::Hash;
+use axolotl_jsonrpc::{error::RpcError, reasons::HISTORY_UNAVAILABLE};
+use axolotl_service::http_client;
 use humantime::format_rfc3339_seconds;
+use reqwest::StatusCode;
 
-use crate::history::HistoryFault;
+use crate::reply::Refused;
 
 /// A server that is back within this time was only restarted.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
@@ -108,5 +112,53 @@ impl Warning {
             Self::HistoryNotFrozen(_) => "history_not_frozen",
             Self::HistoryUnused => "history_unused",
         }
+    }
+}
+
+/// Why the old chain's node cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HistoryFault {
+    #[error("cannot be reached: {cause}")]
+    Unreachable { cause: String },
+    #[error("does not answer in time")]
+    Timeout,
+    #[error("is busy with other calls")]
+    Busy,
+    #[error("answers with HTTP {0}")]
+    Status(StatusCode),
+    #[error("sends an incomplete or invalid answer")]
+    Unreadable,
+    #[error("refuses {method}: {message:.200}")]
+    Refuses {
+        method: &'static str,
+        message: String,
+    },
+    #[error("lacks data of block {0}")]
+    Lacks(u64),
+    #[error("runs another chain: its block {height} is {found}, not {expected}")]
+    OtherChain {
+        height: u64,
+        found: B256,
+        expected: B256,
+    },
+    #[error("cannot be checked while no node of this chain answers")]
+    Unchecked,
+}
+
+impl From<reqwest::Error> for HistoryFault {
+    fn from(error: reqwest::Error) -> Self {
+        let cause = http_client::root_cause(&error.without_url());
+        Self::Unreachable { cause }
+    }
+}
+
+impl From<HistoryFault> for Refused {
+    fn from(fault: HistoryFault) -> Self {
+        let message = format!(
+            "old history is unavailable: the old chain's node {fault}; try again, and check the gateway's HISTORY_URL if this persists"
+        );
+        RpcError::server(message)
+            .because(HISTORY_UNAVAILABLE)
+            .into()
     }
 }

@@ -18,9 +18,9 @@ use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::HistoryConfig;
 use crate::{
     call::Call,
+    config::HistoryConfig,
     reply::{Refused, Reply},
 };
 

@@ -6,11 +6,11 @@ use alloy_primitives::U64;
 use serde_json::json;
 use tokio::{sync::watch, time::sleep};
 
-use super::{
-    History,
-    old_node::{HistoryFault, Session},
+use super::{History, old_node::Session};
+use crate::{
+    relay::Relay,
+    warnings::{HistoryFault, Warning},
 };
-use crate::{relay::Relay, warnings::Warning};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! Requests to the old node. It has its own HTTP client, which knows no token of this chain.
 
 use std::{
-    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -10,9 +9,9 @@ use std::{
 };
 
 use alloy_primitives::{B256, U64};
-use axolotl_jsonrpc::{error::RpcError, reasons::HISTORY_UNAVAILABLE, source::EventError};
+use axolotl_jsonrpc::source::EventError;
 use axolotl_service::http_client::{self, Trust};
-use reqwest::{StatusCode, Url, header::CONTENT_TYPE, redirect::Policy};
+use reqwest::{StatusCode, header::CONTENT_TYPE, redirect::Policy};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::{
@@ -27,8 +26,10 @@ use super::{
 use crate::{
     call::request,
     client::IDLE_TIMEOUT,
+    config::HistoryUrl,
     relay::Relay,
     reply::{Refused, Reply},
+    warnings::HistoryFault,
 };
 
 /// Calls of clients at one time. Besu accepts 80 connections by default, and there may be several gateways.
@@ -37,71 +38,6 @@ const MAX_CALLS: usize = 24;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a lookup of one block or transaction.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The old node's URL. It is never shown: its user, path or query may be a credential.
-#[derive(Clone)]
-pub struct HistoryUrl(Url);
-
-impl HistoryUrl {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let url = Url::parse(text).ok()?;
-        matches!(url.scheme(), "http" | "https").then_some(Self(url))
-    }
-}
-
-impl fmt::Debug for HistoryUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("HistoryUrl(…)")
-    }
-}
-
-/// Why the old node cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum HistoryFault {
-    #[error("cannot be reached: {cause}")]
-    Unreachable { cause: String },
-    #[error("does not answer in time")]
-    Timeout,
-    #[error("is busy with other calls")]
-    Busy,
-    #[error("answers with HTTP {0}")]
-    Status(StatusCode),
-    #[error("sends an incomplete or invalid answer")]
-    Unreadable,
-    #[error("refuses {method}: {message:.200}")]
-    Refuses {
-        method: &'static str,
-        message: String,
-    },
-    #[error("lacks data of block {0}")]
-    Lacks(u64),
-    #[error("runs another chain: its block {height} is {found}, not {expected}")]
-    OtherChain {
-        height: u64,
-        found: B256,
-        expected: B256,
-    },
-    #[error("cannot be checked while no node of this chain answers")]
-    Unchecked,
-}
-
-impl From<reqwest::Error> for HistoryFault {
-    fn from(error: reqwest::Error) -> Self {
-        let cause = http_client::root_cause(&error.without_url());
-        Self::Unreachable { cause }
-    }
-}
-
-impl From<HistoryFault> for Refused {
-    fn from(fault: HistoryFault) -> Self {
-        let message = format!(
-            "old history is unavailable: the old chain's node {fault}; try again, and check the gateway's HISTORY_URL if this persists"
-        );
-        RpcError::server(message)
-            .because(HISTORY_UNAVAILABLE)
-            .into()
-    }
-}
 
 /// The members of a block that identify it.
 #[derive(Clone, Copy, Deserialize)]

@@ -14,13 +14,14 @@ use serde_json::{Value, json};
 
 use super::{
     answer::{self, Limits, RawResult},
-    old_node::{HistoryFault, Session},
+    old_node::Session,
     plan::{SplitRange, forwarded_params},
 };
 use crate::{
     call::{Call, request},
     relay::{Relay, Route},
     reply::{Refused, Reply},
+    warnings::HistoryFault,
 };
 
 /// The paging of `trace_filter`: how many items to skip, and how many to return.
