@@ -17,11 +17,12 @@ use tokio::process::Command;
 /// Validators of each chain.
 const VALIDATORS: usize = 2;
 
-async fn run(command: &mut Command) -> anyhow::Result<()> {
+/// Returns the standard output of a command that must succeed.
+async fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     let output = command.output().await?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {said}");
-    Ok(())
+    Ok(output.stdout)
 }
 
 fn read(file: &Path) -> anyhow::Result<Value> {
@@ -96,17 +97,24 @@ async fn a_chain_with_a_charter_replays_and_its_appointment_holds() -> anyhow::R
     let home = tempfile::tempdir()?;
     let kept = binaries::repository().join("tests/formats/owners/charter1-params3.tar.gz");
     run(Command::new("tar").arg("-xzf").arg(kept).current_dir(&home)).await?;
-    for command in [
-        "snapshot dump --data-dir n1 state.jsonl",
-        "registry adopt --genesis genesis.json --authority-key new.key --appointment appointment.json",
-    ] {
+    let axolotl = async |command: &str| {
         run(Command::new(binaries::axolotl()?)
             .args(command.split(' '))
             .env_clear()
             .current_dir(&home))
-        .await?;
-    }
-    let root = r#"{"root":"0x6da9d572054dfb19331070023165b16647f251d4a45b41bfbba965dd1322fbe2"}"#;
-    ensure!(fs::read_to_string(home.path().join("state.jsonl"))?.starts_with(root));
+        .await
+    };
+    let summary = axolotl("snapshot dump --json --data-dir n1 state.jsonl").await?;
+    let summary: Value = serde_json::from_slice(&summary)?;
+    axolotl("registry adopt --genesis genesis.json --authority-key new.key --appointment appointment.json").await?;
+
+    let dump = fs::read_to_string(home.path().join("state.jsonl"))?;
+    let first: Value = dump.lines().next().context("the dump is empty")?.parse()?;
+    let root = "0x6da9d572054dfb19331070023165b16647f251d4a45b41bfbba965dd1322fbe2";
+    ensure!(first["root"] == root, "{first}");
+    let head = &first["head"];
+    ensure!(head["number"] == summary["height"], "{first}, {summary}");
+    ensure!(head["hash"] == summary["block_hash"], "{first}, {summary}");
+    ensure!(head["timestamp"].as_u64() > Some(0), "{first}");
     Ok(())
 }

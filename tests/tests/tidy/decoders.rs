@@ -107,6 +107,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
+        "tools/src/snapshot/outline.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
         "tools/src/snapshot/restart.rs",
         "a file or an answer that the user of a command names",
     ),
