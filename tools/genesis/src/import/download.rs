@@ -118,14 +118,17 @@ impl<'a> Download<'a> {
         self.path(TEMPLATE)
     }
 
-    /// Chooses the block: that of an interrupted download, unless it is outdated. Traces stay valid for any block of a chain.
+    /// Chooses the block: that of an interrupted download, unless it is outdated or its state is pruned. Traces stay valid
+    /// for any block of a chain.
     fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
         let earlier = match journal::load::<OldHead>(&self.path(HEAD))? {
             Some(head) if self.node.has(head)? => Some(head),
             _ => None,
         };
         let mut at_block = options.at_block;
-        if let (None, Some(head)) = (at_block, earlier) {
+        if let (None, Some(head)) = (at_block, earlier)
+            && self.node.has_state(head)?
+        {
             match self.check_frozen(head, options) {
                 Ok(()) => at_block = Some(head.number),
                 Err(error) if error.is::<HeadFault>() => {}

@@ -2,8 +2,8 @@
 
 use std::{io::Write, ops::RangeInclusive, time::Duration};
 
-use alloy_primitives::U64;
-use anyhow::Context;
+use alloy_primitives::{Address, U64, U256};
+use anyhow::{Context, bail};
 use axolotl_client::{
     http,
     json_rpc::{JsonRpc, RpcError},
@@ -29,6 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAYS_MS: [u64; 4] = [100, 400, 1_500, 5_000];
 /// Error codes for a timeout and for a rate limit.
 const TRANSIENT_CODES: [i64; 2] = [-32002, -32005];
+/// HTTP statuses of a rate limit, and of a proxy that cannot reach the node.
+const TRANSIENT_STATUSES: [u16; 4] = [429, 502, 503, 504];
 /// Blocks in one batch; each may list thousands of transactions.
 const BATCH_BLOCKS: u64 = 64;
 const GET_BLOCK: &str = "eth_getBlockByNumber";
@@ -148,6 +150,13 @@ impl OldNode {
             .json(&call);
         self.runtime.block_on(async {
             let mut response = request.send().await.map_err(unreachable)?;
+            if TRANSIENT_STATUSES.contains(&response.status().as_u16()) {
+                bail!(RpcError::Unreachable {
+                    url: self.rpc.url().to_owned(),
+                    why: format!("HTTP {}", response.status()),
+                    is_silent: false,
+                });
+            }
             while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
                 out.write_all(&chunk)?;
             }
@@ -201,6 +210,15 @@ impl OldNode {
         let block: Option<OldBlock> =
             self.get(GET_BLOCK, &json!([U64::from(head.number), false]))?;
         Ok(block.is_some_and(|block| block.hash == head.hash))
+    }
+
+    /// Returns whether the node still serves the state of a block. After pruning, clients answer with an error or `null`.
+    pub(super) fn has_state(&self, head: OldHead) -> anyhow::Result<bool> {
+        let params = json!([Address::ZERO, U64::from(head.number)]);
+        match self.get::<U256>("eth_getBalance", &params) {
+            Err(error) if is_unsupported(&error) => Ok(false),
+            balance => balance.map(|_| true),
+        }
     }
 
     /// Checks that only empty blocks follow `head`.

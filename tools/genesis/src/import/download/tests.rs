@@ -103,6 +103,38 @@ fn each_step_resumes_at_the_same_block() {
 }
 
 #[test]
+fn an_overloaded_node_is_asked_again() {
+    let site = Site::start(Kind::Geth, Known::All);
+    for status in [429, 502, 503, 504] {
+        site.node().statuses = vec![status];
+        let template = site.download(&[]).unwrap();
+        assert_eq!(site.node().count(REPLAY), 0, "{status}");
+        assert_continues(&site, template, HEAD, 256);
+    }
+}
+
+#[test]
+fn a_former_clique_signer_keeps_its_fees() {
+    let site = Site::start(Kind::GoQuorum, Known::Nothing);
+    site.node().is_clique = true;
+    assert_continues(&site, site.download(&[]).unwrap(), HEAD, 256);
+}
+
+#[test]
+fn a_rehearsal_resumes_unless_its_state_is_pruned() {
+    for (oldest_state, head) in [(HEAD, HEAD), (HEAD + 1, HEAD + 128)] {
+        let site = Site::start(Kind::Geth, Known::All);
+        site.node().fails = Some(("debug_accountRange", 2));
+        site.download(&["--chain-id=5"]).unwrap_err();
+        site.node().fails = None;
+        site.node().head += 128;
+        site.node().oldest_state = oldest_state;
+        let template = site.download(&["--chain-id=5"]).unwrap();
+        assert_eq!(template["parentHash"], json!(hash(head)));
+    }
+}
+
+#[test]
 fn only_a_rehearsal_may_miss_a_transaction() {
     let site = Site::start(Kind::Besu, Known::Nothing);
     assert_refused!(

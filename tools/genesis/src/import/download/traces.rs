@@ -17,7 +17,12 @@ use super::{
     journal::Journal,
     keys::{Key, Keys},
 };
-use crate::import::{begin, heights::OldBlock, old_node::OldNode, reader::quoted};
+use crate::import::{
+    begin,
+    heights::OldBlock,
+    old_node::{OldNode, is_unsupported},
+    reader::quoted,
+};
 
 /// Blocks and transactions, in sum, from which on a batch is traced. This bounds the response, unless one block has more.
 const BATCH_WEIGHT: usize = 256;
@@ -159,6 +164,10 @@ pub(super) fn collect(
             continue;
         }
         let mut found = trace(node, &mut tracers, &batch)?;
+        if matches!(tracers[0], Tracer::Script) {
+            let signers = clique_signers(node, &batch)?;
+            found.extend(signers.into_iter().flat_map(|signer| Key::all(signer, [])));
+        }
         for block in batch.drain(..) {
             found.extend(payees(node, block)?.into_iter().map(|address| Key {
                 address,
@@ -202,6 +211,24 @@ fn trace(
         "the node cannot trace its blocks:\n{}\nUse an archive node with Besu's TRACE API or geth's debug API (docs/migration.md).",
         failures.join("\n")
     )
+}
+
+/// Returns the accounts that may have earned the fees of these blocks under Clique, where `miner` is zero or a vote.
+/// [`SCRIPT`] does not see fees.
+fn clique_signers(node: &OldNode, blocks: &[OldBlock]) -> anyhow::Result<Vec<Address>> {
+    // The parent's signers, because a block may vote its own signer out.
+    let params = blocks
+        .iter()
+        .filter(|block| !block.transactions.is_empty())
+        .map(|block| json!([U64::from(block.number() - 1)]));
+    let mut all = Vec::new();
+    for signers in node.batch::<Vec<Address>>("clique_getSigners", params.collect()) {
+        match signers {
+            Err(error) if is_unsupported(&error) => break,
+            signers => all.extend(signers?),
+        }
+    }
+    Ok(all)
 }
 
 /// Returns the accounts that a block pays outside of its transactions.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256, U64, U256, keccak256};
-use axum::{Json, Router, extract::State, routing::post};
+use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Parser;
 use serde::Deserialize;
@@ -56,6 +56,12 @@ pub(super) struct Node {
     pub(super) fails: Option<(&'static str, usize)>,
     /// Whether a block with a transaction arrives with the next `debug_accountRange`.
     pub(super) grows: bool,
+    /// Whether `miner` is zero, and account 3 is a signer until block 20 votes it out.
+    pub(super) is_clique: bool,
+    /// The lowest block whose balances and pages are served.
+    pub(super) oldest_state: u64,
+    /// HTTP errors for the next calls of `debug_accountRange`.
+    pub(super) statuses: Vec<u16>,
     pub(super) calls: Vec<String>,
 }
 
@@ -69,10 +75,11 @@ impl Node {
     }
 
     pub(super) fn block(&self, number: u64) -> Value {
+        let miner = Address::with_last_byte(if self.is_clique { 0 } else { 3 });
         let one_if = |has: bool| Vec::from_iter(has.then_some(B256::ZERO));
         json!({
             "number": U64::from(number), "hash": hash(number), "parentHash": hash(number.wrapping_sub(1)),
-            "stateRoot": self.old.root, "timestamp": U64::from(self.time), "miner": Address::with_last_byte(3),
+            "stateRoot": self.old.root, "timestamp": U64::from(self.time), "miner": miner,
             "transactions": one_if(self.busy.contains(&number)), "uncles": one_if(number == 5),
             "withdrawals": [{ "address": Address::with_last_byte(6) }],
         })
@@ -117,6 +124,8 @@ impl Node {
     }
 
     fn result(&self, method: &str, params: &Value) -> Option<Value> {
+        let is_pruned =
+            |block: &Value| U64::deserialize(block).unwrap().to::<u64>() < self.oldest_state;
         let number = || U64::deserialize(&params[0]).unwrap().to::<u64>();
         let account = self
             .old
@@ -135,6 +144,11 @@ impl Node {
                 uncle["miner"] = json!(Address::with_last_byte(12));
                 uncle
             }
+            ("clique_getSigners", _) if self.is_clique => {
+                json!([Address::with_last_byte(if number() < 20 { 3 } else { 1 })])
+            }
+            ("debug_accountRange", _) if is_pruned(&params[0]) => return None,
+            ("eth_getBalance", _) if is_pruned(&params[1]) => return None,
             ("debug_accountRange", _) => self.page(params[1].as_str()?)?,
             ("trace_replayBlockTransactions", Kind::Besu) if !self.is_archive => json!([]),
             ("trace_replayBlockTransactions", Kind::Besu) => {
@@ -202,8 +216,17 @@ impl Node {
     }
 }
 
-async fn serve(State(node): State<Arc<Mutex<Node>>>, Json(call): Json<Value>) -> Json<Value> {
-    Json(node.lock().unwrap().answer(&call))
+async fn serve(
+    State(node): State<Arc<Mutex<Node>>>,
+    Json(call): Json<Value>,
+) -> Result<Json<Value>, StatusCode> {
+    let mut node = node.lock().unwrap();
+    if call["method"] == "debug_accountRange"
+        && let Some(status) = node.statuses.pop()
+    {
+        return Err(StatusCode::from_u16(status).unwrap());
+    }
+    Ok(Json(node.answer(&call)))
 }
 
 /// A running node, and a directory with its genesis.
@@ -243,6 +266,9 @@ impl Site {
             takes_batches: true,
             fails: None,
             grows: false,
+            is_clique: false,
+            oldest_state: 0,
+            statuses: Vec::new(),
             calls: Vec::new(),
         }));
         let server = Runtime::new().unwrap();
