@@ -2,15 +2,15 @@
 
 use std::process::ExitCode;
 
-use alloy_primitives::B256;
+use alloy_primitives::{B256, Bytes};
 use anyhow::{Context, bail};
 use axolotl_client::{
-    json_rpc::{JsonRpc, quantity},
+    json_rpc::{JsonRpc, builder_of, quantity},
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
     table,
 };
-use axolotl_common::PublicKey;
+use axolotl_common::Origin;
 use axolotl_ledger::amount::gwei;
 use axolotl_settings::Sources;
 use clap::Args;
@@ -84,7 +84,9 @@ pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode>
     if args.output.json {
         output::print_json(&block)?;
     } else {
-        let text = render(&block);
+        // Another client, or an allow list, may refuse this. The builder is then unknown.
+        let origin = node.origin().await.ok();
+        let text = render(&block, origin);
         let text = text.with_context(|| format!("{} gave no block: {block}", node.url()))?;
         output::print(&text)?;
     }
@@ -103,7 +105,7 @@ async fn missing(node: &JsonRpc, which: Which) -> anyhow::Result<String> {
     })
 }
 
-fn render(block: &Value) -> Option<String> {
+fn render(block: &Value, origin: Option<Origin>) -> Option<String> {
     let number = quantity(&block["number"])?;
     let seconds = quantity(&block["timestamp"])?;
     let time = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(seconds))?;
@@ -123,18 +125,14 @@ fn render(block: &Value) -> Option<String> {
                 quantity(&block["gasLimit"])?
             ),
         ),
-        (
-            "Base fee",
-            format!(
-                "{} gwei",
-                gwei(alloy_primitives::U256::from(quantity(
-                    &block["baseFeePerGas"]
-                )?))
-            ),
-        ),
     ];
-    let builder: Option<PublicKey> = word("extraData")?.parse().ok().filter(|_| number > 0);
-    if let Some(builder) = builder {
+    // An old chain's blocks may predate London.
+    if let Some(fee) = quantity(&block["baseFeePerGas"]) {
+        let fee = gwei(alloy_primitives::U256::from(fee));
+        lines.push(("Base fee", format!("{fee} gwei")));
+    }
+    let extra_data: Bytes = word("extraData")?.parse().ok()?;
+    if let Some(builder) = origin.and_then(|origin| builder_of(number, &extra_data, origin)) {
         lines.push(("Built by", builder.peer_id()));
     }
     lines.push(("Transactions", transactions.len().to_string()));
@@ -171,6 +169,20 @@ mod tests {
         ] {
             assert!(which(bad).is_err(), "{bad:?}");
         }
+    }
+
+    #[test]
+    fn a_builder_is_shown_only_above_a_known_origin() {
+        let hash = B256::repeat_byte(0xab);
+        let block = json!({
+            "number": "0x10", "timestamp": "0x1", "transactions": [], "gasUsed": "0x0", "gasLimit": "0x1",
+            "hash": hash, "parentHash": hash, "stateRoot": hash, "extraData": hash,
+        });
+        let shown = [Some(15), Some(16), Some(17), None].map(|height| {
+            let origin = height.map(axolotl_common::Height).map(Origin::at);
+            render(&block, origin).unwrap().contains("Built by")
+        });
+        assert_eq!(shown, [true, false, false, false]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::{JsonRpc, builder_of};
 use axolotl_common::{
     PublicKey,
     registry_api::{MembershipResponse, NodeSelfStatus, NodeStatus, RuntimeInfo, StatusResponse},
@@ -132,9 +132,10 @@ impl Cluster {
     pub async fn leader(&self) -> anyhow::Result<String> {
         let mut last = anyhow!("there are no nodes");
         for client in self.rpcs()? {
-            match client.latest_block().await {
-                Ok(block) => {
-                    let key = block.builder.context("only the genesis is there")?;
+            match tokio::try_join!(client.latest_block(), client.origin()) {
+                Ok((block, origin)) => {
+                    let key = builder_of(block.number, &block.extra_data, origin)
+                        .context("only the genesis is there")?;
                     return self.label_of(&key);
                 }
                 Err(error) => last = error.into(),

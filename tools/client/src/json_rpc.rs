@@ -13,7 +13,7 @@ use alloy_rpc_types_eth::{Block, TransactionReceipt, TransactionRequest};
 use alloy_transport::{RpcError as Fault, TransportError, TransportErrorKind};
 use anyhow::Context;
 use axolotl_common::{
-    PublicKey,
+    Origin, PublicKey,
     head_mark::{HEAD_HEADER, HeadMark},
     text::printable,
 };
@@ -98,8 +98,8 @@ pub struct BlockSummary {
     pub base_fee: u128,
     /// Gas that its transactions used.
     pub gas_used: u64,
-    /// Validator that built the block; `None` for the genesis.
-    pub builder: Option<PublicKey>,
+    /// The header's `extraData`; see [`builder_of`].
+    pub extra_data: Bytes,
     /// State root after the block.
     pub state_root: B256,
     /// Hashes of the block's transactions.
@@ -243,6 +243,20 @@ impl JsonRpc {
     pub async fn block_number(&self) -> Result<u64, RpcError> {
         let height = self.get::<U64>("eth_blockNumber", json!([])).await;
         height.map(|height| height.to())
+    }
+
+    /// Returns the height of the genesis block.
+    ///
+    /// # Errors
+    /// Any [`RpcError`]; other clients refuse the call.
+    pub async fn origin(&self) -> Result<Origin, RpcError> {
+        #[derive(Deserialize)]
+        struct Status {
+            #[serde(default)]
+            origin: Origin,
+        }
+        let status: Status = self.get("axolotl_status", json!([])).await?;
+        Ok(status.origin)
     }
 
     /// Returns the height of the lowest block that the node has.
@@ -468,10 +482,15 @@ pub fn quantity(value: &Value) -> Option<u64> {
     u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok()
 }
 
+/// Returns the validator that built a block. In the genesis and an old chain's blocks, `extra_data` means something else.
+pub fn builder_of(number: u64, extra_data: &[u8], origin: Origin) -> Option<PublicKey> {
+    let key = PublicKey(extra_data.try_into().ok()?);
+    (number > origin.height().0).then_some(key)
+}
+
 impl From<Block> for BlockSummary {
     fn from(block: Block) -> Self {
         let header = &block.header;
-        let builder = <[u8; 32]>::try_from(header.extra_data.as_ref()).ok();
         Self {
             number: header.number,
             hash: header.hash,
@@ -479,7 +498,7 @@ impl From<Block> for BlockSummary {
             timestamp: header.timestamp,
             base_fee: header.base_fee_per_gas.unwrap_or_default().into(),
             gas_used: header.gas_used,
-            builder: builder.filter(|_| header.number > 0).map(PublicKey),
+            extra_data: header.extra_data.clone(),
             state_root: header.state_root,
             transactions: block.transactions.hashes().collect(),
         }
@@ -520,11 +539,11 @@ mod tests {
 
     #[test]
     fn only_blocks_after_the_genesis_name_a_builder() {
-        let mut block: Block = Block::default();
-        block.header.inner.extra_data = Bytes::from([0xab; 32]);
-        assert_eq!(BlockSummary::from(block.clone()).builder, None);
-        block.header.inner.number = 16;
-        let summary = BlockSummary::from(block);
-        assert_eq!(summary.builder, Some(PublicKey([0xab; 32])));
+        let key = PublicKey([0xab; 32]);
+        assert_eq!(builder_of(0, &key.0, Origin::ZERO), None);
+        assert_eq!(builder_of(1, &key.0, Origin::ZERO), Some(key));
+        let origin = Origin::at(axolotl_common::Height(16));
+        let builders = [15, 16, 17].map(|number| builder_of(number, &key.0, origin));
+        assert_eq!(builders, [None, None, Some(key)]);
     }
 }
