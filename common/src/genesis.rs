@@ -5,6 +5,7 @@
 //! which makes the hash of block 0 commit to the validators as well. The ledger interprets geth's part of the
 //! document; this module interprets the `axolotl` object.
 
+mod excerpt;
 mod template;
 
 use std::{num::NonZeroU64, time::Duration};
@@ -12,6 +13,7 @@ use std::{num::NonZeroU64, time::Duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use excerpt::GenesisExcerpt;
 pub use template::{DEFAULT_BATCH_TIMEOUT_MS, Difference, GenesisTemplate, MAX_TEMPLATE_BYTES};
 
 use crate::fault_model::FaultModel;

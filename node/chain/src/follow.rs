@@ -19,12 +19,12 @@ use axolotl_common::{
 use axolotl_ledger::{
     Block, BlockError, ChainSpec,
     block::{has_record, requests_hash},
-    read_header,
+    peek_header, read_planned,
 };
 
 use super::{
     Head, RawBlock, Timelines,
-    epochs::{Tip, planned},
+    epochs::{Tip, set_of},
 };
 
 /// Why a block does not follow from those before it: the fault of the peer that gave it.
@@ -125,9 +125,21 @@ impl Follower {
         raw: &RawBlock,
         block: Block,
     ) -> Result<Block, FollowFault> {
+        if block.transactions_root() != block.header.transactions_root {
+            return Err(FollowFault::OtherBody(Height(block.header.number)));
+        }
+        self.follow_header(raw, block)
+    }
+
+    /// As [`Self::follow_decoded`], by the header and the requests alone.
+    pub(crate) fn follow_header(
+        &mut self,
+        raw: &RawBlock,
+        block: Block,
+    ) -> Result<Block, FollowFault> {
         let (spec, mut timelines) = (&self.spec, self.timelines.clone());
         let height = Height(block.header.number);
-        if !has_body(&block) {
+        if block.header.requests_hash != Some(requests_hash(&block.requests)) {
             return Err(FollowFault::OtherBody(height));
         }
         let tip = self.tip.below(&block.header);
@@ -283,7 +295,8 @@ pub(crate) fn has_body(block: &Block) -> bool {
         && header.requests_hash == Some(requests_hash(&block.requests))
 }
 
-/// Reads an adopted block without executing it: those who staged it did, and the record names them.
+/// Reads an adopted block without executing it: those who staged it did, and the record names them. The follower has
+/// compared its body with its header.
 struct Unexecuted<'a>(&'a ChainSpec);
 
 impl ExecuteAdopted for Unexecuted<'_> {
@@ -291,15 +304,14 @@ impl ExecuteAdopted for Unexecuted<'_> {
     type Error = Infallible;
 
     fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
-        let header = read_header(block).map_err(undecodable)?;
+        let header = peek_header(block).map_err(undecodable)?;
         Ok(Hash(header.hash_slow().0))
     }
 
     fn execute(&self, block: &[u8]) -> Result<Adopted<()>, PlaceError<Infallible>> {
-        let block = Block::decode(block, self.0.chain.id, &|_| None).map_err(undecodable)?;
         Ok(Adopted {
             executed: (),
-            carries: planned(self.0, &block),
+            carries: read_planned(block).map(|signed| set_of(self.0, &signed.record)),
         })
     }
 }

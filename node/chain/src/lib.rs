@@ -51,6 +51,7 @@ mod priority;
 mod proofs;
 mod prune;
 mod reader;
+pub mod receipt_proof;
 mod records;
 mod recovery;
 mod scrub;

@@ -278,6 +278,14 @@ pub fn successor_of(header: &Header) -> Option<KeyPrefix> {
     Some(KeyPrefix(header.nonce.0)).filter(|_| header.nonce != B64::ZERO)
 }
 
+/// Returns the PREVRANDAO of a block: different in each block, and predictable.
+pub fn mix_hash(parent_hash: &B256, number: u64) -> B256 {
+    let mut bytes = [0; 40];
+    bytes[..32].copy_from_slice(parent_hash.as_slice());
+    bytes[32..].copy_from_slice(&number.to_be_bytes());
+    keccak256(bytes)
+}
+
 /// Whether a block with this header carries a record.
 pub fn has_record(header: &Header) -> bool {
     header

@@ -21,7 +21,7 @@ use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
     Authorities, ChainParams, ChainRef, Origin,
-    genesis::{GenesisDocument, check_numbers},
+    genesis::{GenesisDocument, GenesisExcerpt, check_numbers},
     limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, Unstorable, default_gas_limit},
 };
 use serde_json::Value;
@@ -151,6 +151,8 @@ pub struct ChainSpec {
     pub chain: ChainRef,
     /// The genesis document.
     pub genesis: GenesisDocument,
+    /// What receipt proofs show of the document. Needed only if `genesis` lacks its accounts.
+    pub excerpt: Option<GenesisExcerpt>,
     /// First gas limit of a block.
     pub gas_limit: u64,
     /// First floor of the base fee, wei per gas.
@@ -249,6 +251,7 @@ impl ChainSpec {
             authorities: doc.axolotl().authorities(),
             genesis_block: Block::new(header, Vec::new(), Vec::new()),
             genesis: doc,
+            excerpt: None,
         }
     }
 

@@ -53,7 +53,9 @@ impl Storage {
             label,
             loading,
         } = genesis;
-        let spec = ChainSpec::with_state_root(head.document, head.state_root)?;
+        let excerpt = data.genesis_excerpt(&head);
+        let mut spec = ChainSpec::with_state_root(head.document, head.state_root)?;
+        Arc::make_mut(&mut spec).excerpt = excerpt;
         genesis::warn_about(&spec, head.funds.has_dev_accounts);
         let replaying = Starting::ReplayingBlocks { done: 0, total: 0 };
         readiness.send_replace(Readiness::Starting(replaying));

@@ -12,7 +12,10 @@ use std::{fs, time::Duration};
 
 pub use mutate::mutated;
 
-use axolotl_chain::{Frame, SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{
+    Frame, SnapshotAnswer, SnapshotRequest, TrustedBlock,
+    receipt_proof::{self, ReceiptProof},
+};
 use axolotl_client::wallet::Keystore;
 use axolotl_common::{
     BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
@@ -382,6 +385,28 @@ pub const DECODERS: &[Decoder] = &[
             let summary: GenesisSummary = json::from_slice(bytes).ok()?;
             drop(summary.check());
             json::<GenesisSummary>(bytes)
+        },
+        is_canonical: false,
+    },
+    Decoder {
+        name: "receipt-proof",
+        covers: &[
+            "common/src/genesis/excerpt.rs",
+            "node/chain/src/receipt_proof.rs",
+            "node/chain/src/receipt_proof/paths.rs",
+            "node/chain/src/receipt_proof/verifier.rs",
+        ],
+        samples: samples::receipt_proofs,
+        recode: |bytes| {
+            let proof = ReceiptProof::parse(bytes).ok()?;
+            if let Ok(receipt) = receipt_proof::verify(&proof, proof.claimed_genesis(), None) {
+                let trusted = TrustedBlock {
+                    height: receipt.height,
+                    hash: receipt.block_hash,
+                };
+                drop(receipt_proof::verify(&proof, None, Some(trusted)));
+            }
+            serde_json::to_vec(&proof).ok()
         },
         is_canonical: false,
     },

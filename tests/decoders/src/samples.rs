@@ -658,3 +658,14 @@ pub(crate) fn genesis_summary() -> Vec<Vec<u8>> {
         "accounts": accounts.beginning(),
     }))]
 }
+
+/// The shorter ones of the published test vectors.
+pub(crate) fn receipt_proofs() -> Vec<Vec<u8>> {
+    // Tests run in their package, the fuzzer in the repository's root.
+    let file = std::fs::read("../formats/proofs/receipt1.json")
+        .or_else(|_| std::fs::read("tests/formats/proofs/receipt1.json"))
+        .expect("the vectors are checked in");
+    let vectors: Vec<Value> = serde_json::from_slice(&file).expect("the vectors are JSON");
+    let proofs = vectors.iter().map(|vector| text(&vector["proof"]));
+    proofs.filter(|proof| proof.len() < 20_000).collect()
+}

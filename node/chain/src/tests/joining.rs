@@ -3,6 +3,7 @@
 mod appointed;
 mod meanwhile;
 mod origin;
+mod receipt_proofs;
 mod refused;
 mod stateless;
 mod succession;
@@ -17,7 +18,12 @@ use axolotl_ledger::{
 };
 use borsh::BorshDeserialize;
 
-use super::{crash::copied, scrub::given, support::recovery::*, *};
+use super::{
+    crash::copied,
+    scrub::given,
+    support::recovery::{planned_record as planned, *},
+    *,
+};
 
 /// Height of the peer's head.
 const HEAD: u64 = 200;
@@ -26,21 +32,6 @@ const SERVED: u64 = 180;
 /// Blocks by which the epochs of [`many_epochs`] are followed: planned records in 31 and 121; 61 was adopted by a record,
 /// which stands in 62; another record took force between 90 and 91.
 const EPOCHS: [u64; 5] = [31, 61, 62, 91, 121];
-
-/// Returns a planned record for the next block.
-fn planned(chain: &Chain, number: u64, members: [u8; 4]) -> EpochRecord {
-    let head = chain.head();
-    EpochRecord {
-        number: Epoch(number),
-        kind: RecordKind::Planned,
-        succeeds: head.validators.record_hash(),
-        members: members.map(member).to_vec(),
-        base_height: head.height(),
-        expiry_height: None,
-        handover: None,
-        ownership: None,
-    }
-}
 
 /// Decides a block with the planned record of an epoch.
 fn plan(chain: &Chain, number: u64, members: [u8; 4], voters: &[u8]) {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
 use alloy_eips::{eip2935::HISTORY_STORAGE_ADDRESS, eip4788::BEACON_ROOTS_ADDRESS};
-use alloy_primitives::{Address, B64, B256, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_rlp::Encodable;
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{ChainParams, Height, PublicKey, limits::MIN_TRANSACTION_GAS};
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     base_fee::next_base_fee,
-    block::{Block, builder_of, miner_of, requests_hash},
+    block::{Block, builder_of, miner_of, mix_hash, requests_hash},
     failures::Failure,
     genesis::ChainSpec,
     params::{bytes, max_transactions_bytes},
@@ -281,14 +281,6 @@ fn header_after(
         parent_beacon_block_root: Some(B256::ZERO),
         ..Header::default()
     })
-}
-
-/// Returns the PREVRANDAO of a block: different in each block, and predictable.
-fn mix_hash(parent_hash: &B256, number: u64) -> B256 {
-    let mut bytes = [0; 40];
-    bytes[..32].copy_from_slice(parent_hash.as_slice());
-    bytes[32..].copy_from_slice(&number.to_be_bytes());
-    keccak256(bytes)
 }
 
 /// Names the first field in which a header differs from what it must be.

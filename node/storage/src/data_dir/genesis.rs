@@ -11,7 +11,11 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_common::{Hash, genesis::GenesisDocument, text_hash::Beginning};
+use axolotl_common::{
+    Hash,
+    genesis::{GenesisDocument, GenesisExcerpt},
+    text_hash::Beginning,
+};
 use crc32c::Crc32cReader;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -87,6 +91,12 @@ impl DataDir {
         })?;
         self.check_written(path, document.hash())?;
         Ok(Some(document))
+    }
+
+    /// Returns what receipt proofs show of this directory's genesis. Only the head of an early release needs the document for that.
+    pub fn genesis_excerpt(&self, head: &GenesisHead) -> Option<GenesisExcerpt> {
+        GenesisExcerpt::of(&head.document, head.accounts.as_ref())
+            .or_else(|| GenesisExcerpt::of(&self.genesis().ok()??, None))
     }
 
     /// Stores the genesis document as it was received; refuses one of another chain than that on

@@ -51,6 +51,9 @@ fn streamed(text: &str, bytes: usize) -> Result<(B256, MemoryState), GenesisFile
     let head = read_with(&path, &sorter)?;
     let summary = GenesisSummary::of(&head).unwrap();
     assert_eq!(summary.check().unwrap(), head.document);
+    let excerpt =
+        axolotl_common::genesis::GenesisExcerpt::of(&head.document, head.accounts.as_ref());
+    assert_eq!(excerpt.unwrap().document().unwrap(), head.document);
     let mut state = MemoryState::default();
     let read = parse::parse(open(&path)?, sorter(), None)?;
     let mut batches = 0;

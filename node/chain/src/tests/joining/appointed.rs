@@ -15,7 +15,7 @@ fn open_guarded(dir: &Path) -> Chain {
 }
 
 /// Signs a record as an authority that the offline keys have appointed.
-fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) -> SignedRecord {
+pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) -> SignedRecord {
     let (chain, successor) = (&chain.spec().chain, key(98));
     let mut appointment = Appointment {
         generation,

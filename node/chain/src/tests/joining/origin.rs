@@ -4,7 +4,7 @@ use axolotl_common::genesis::GenesisDocument;
 
 use super::*;
 
-const ORIGIN: u64 = (1 << 40) + 5;
+pub(super) const ORIGIN: u64 = (1 << 40) + 5;
 const OLD_HEAD: B256 = B256::repeat_byte(7);
 
 fn moved_spec() -> (Arc<ChainSpec>, axolotl_ledger::StateDiff) {
@@ -24,7 +24,7 @@ fn open_moved(dir: &Path, awaits_state_from: Option<u64>) -> Chain {
 }
 
 /// A peer with 30 blocks, which serves the state of the 20th.
-fn peer(dir: &Path) -> Chain {
+pub(super) fn peer(dir: &Path) -> Chain {
     let peer = open_moved(dir, None);
     assert_eq!(ask(&peer, &SnapshotRequest::Head(None)), None);
     grow_by(&peer, ORIGIN + 20, &[1, 2, 3]);

@@ -256,3 +256,21 @@ pub(crate) fn nonce_of(state: &dyn FlatState, i: u8) -> u64 {
     let account = state.account(&account_key(&signer(i).address())).unwrap();
     account.unwrap_or_default().nonce
 }
+
+/// The joined pages of the proof for the transaction at a height and an index.
+pub(crate) fn receipt_proof(
+    chain: &Chain,
+    (height, index): (u64, usize),
+    trusted: Option<u64>,
+) -> axolotl_chain::receipt_proof::ReceiptProof {
+    use axolotl_chain::receipt_proof::{ProofQuery, prove};
+    let page = |query| prove(chain, (Height(height), index), query).unwrap();
+    let mut proof = page(ProofQuery {
+        trusted_block: trusted.map(Height),
+        ..ProofQuery::default()
+    });
+    while let Some(next) = proof.next {
+        proof.append(page(next));
+    }
+    proof
+}

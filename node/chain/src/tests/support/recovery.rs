@@ -176,3 +176,18 @@ pub(crate) fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord
         .collect();
     signed
 }
+
+/// Returns a planned record for the next block.
+pub(crate) fn planned_record(chain: &Chain, number: u64, members: [u8; 4]) -> EpochRecord {
+    let head = chain.head();
+    EpochRecord {
+        number: Epoch(number),
+        kind: RecordKind::Planned,
+        succeeds: head.validators.record_hash(),
+        members: members.map(member).to_vec(),
+        base_height: head.height(),
+        expiry_height: None,
+        handover: None,
+        ownership: None,
+    }
+}

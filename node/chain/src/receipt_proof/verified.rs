@@ -1,0 +1,139 @@
+//! What a valid proof shows, and under which assumptions.
+
+use std::fmt;
+
+use alloy_primitives::{Address, B256, Log, U256};
+use axolotl_common::{Epoch, Hash, Height, Member, NodeId, membership::RecordKind};
+use serde::Serialize;
+
+/// A transaction and its outcome. Every field is proven, given the `assumptions`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct VerifiedReceipt {
+    /// Hash of the transaction.
+    pub transaction: B256,
+    /// The sender.
+    pub from: Address,
+    /// The recipient; `None` for a deployment.
+    pub to: Option<Address>,
+    /// The amount, wei. It was transferred only on success.
+    pub value: U256,
+    /// Whether the transaction succeeded.
+    pub success: bool,
+    /// Gas used by this transaction alone.
+    pub gas_used: u64,
+    /// The contract that a successful deployment created.
+    pub contract_address: Option<Address>,
+    /// The logs.
+    pub logs: Vec<Log>,
+    /// Height of the block.
+    pub height: Height,
+    /// Hash of the block.
+    pub block_hash: B256,
+    /// Index of the transaction in the block.
+    pub index: u32,
+    /// Time of the block, seconds since 1970.
+    pub timestamp: u64,
+    /// Whether the block is the trusted one, or parent hashes link it up to that.
+    pub is_ancestor: bool,
+    /// `None` if the trusted block proves this block but not the genesis, and so not who the validators were.
+    pub finality: Option<Finality>,
+    /// What had to be trusted besides the genesis hash or the trusted block.
+    pub assumptions: Vec<Assumption>,
+}
+
+/// What made a block final.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finality {
+    /// EIP-155 ID of the chain.
+    pub chain_id: u64,
+    /// Hash of its genesis document.
+    pub genesis_hash: Hash,
+    /// The epoch that decided or adopted the block.
+    pub epoch: Epoch,
+    /// Number of validators in that epoch.
+    pub validators: usize,
+    /// Those whose precommits were checked, or their acknowledgements of the adopting record.
+    pub signers: Vec<Member>,
+    /// Whether a recovery adopted the block.
+    pub adopted: bool,
+    /// The records from the genesis up to that epoch.
+    pub changes: Vec<ProvenChange>,
+}
+
+/// The start of an epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ProvenChange {
+    /// The epoch.
+    pub epoch: Epoch,
+    /// The last block before it.
+    pub height: Height,
+    /// The kind of its record.
+    pub kind: RecordKind,
+    /// Validators that gained a seat.
+    pub joined: Vec<NodeId>,
+    /// Validators that lost theirs.
+    pub left: Vec<NodeId>,
+}
+
+impl ProvenChange {
+    /// Returns what must be trusted if no quorum decided the change.
+    pub(super) fn assumption(&self) -> Option<Assumption> {
+        let Self { epoch, height, .. } = *self;
+        match self.kind {
+            RecordKind::Recovery => Some(Assumption::Recovery { epoch, height }),
+            RecordKind::Forced => Some(Assumption::AcceptedLoss { epoch, height }),
+            RecordKind::Restart => Some(Assumption::Restore { epoch, height }),
+            RecordKind::Genesis
+            | RecordKind::Planned
+            | RecordKind::Fork(_)
+            | RecordKind::Params(_) => None,
+        }
+    }
+}
+
+/// Something that a proof rests on and cannot show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "code", rename_all = "snake_case")]
+pub enum Assumption {
+    /// The survivors of a quorum recovery were honest.
+    Recovery {
+        /// The epoch that it began.
+        epoch: Epoch,
+        /// The last block before that epoch.
+        height: Height,
+    },
+    /// A forced recovery, which may have dropped final blocks, was legitimate.
+    AcceptedLoss {
+        /// The epoch that it began.
+        epoch: Epoch,
+        /// The last block before that epoch.
+        height: Height,
+    },
+    /// A restore, which may have dropped final blocks, was legitimate.
+    Restore {
+        /// The epoch that it began.
+        epoch: Epoch,
+        /// The last block before that epoch.
+        height: Height,
+    },
+    /// Former validators' keys signed no other history, and this one was not abandoned.
+    FormerKeys,
+    /// The trusted block carries the record of the receipt's epoch, and the proof shows none of its validators leaving. It may
+    /// omit later epochs.
+    ValidatorsRemain {
+        /// The receipt's epoch.
+        epoch: Epoch,
+    },
+}
+
+impl fmt::Display for Assumption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recovery { epoch, height } => write!(f, "the survivors of the quorum recovery at block {height} (epoch {epoch}) were honest"),
+            Self::AcceptedLoss { epoch, height } => write!(f, "the data loss after block {height} (epoch {epoch}) was legitimately accepted"),
+            Self::Restore { epoch, height } => write!(f, "the restore to block {height} (epoch {epoch}), which dropped any later blocks, was legitimate"),
+            Self::FormerKeys => f.write_str("the keys of former validators were not misused, and no later restore or accepted loss dropped the block"),
+            Self::ValidatorsRemain { epoch } => write!(f, "no validator of epoch {epoch} has left since"),
+        }
+    }
+}
