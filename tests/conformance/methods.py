@@ -99,6 +99,7 @@ SCHEMAS = {
             {"balance": DECIMAL, "nonce": COUNT, **named("root codeHash key", HASH)}, {"code": DATA},
         )),
     }, {"next": HASH})),
+    **named("axolotl_getReceiptProof", {"type": "object", "required": ["version", "blocks", "headers"]}),
     **named("axolotl_getEpochRecords", {"type": "array"}),
     **named("debug_getBadBlocks", {"type": "array", "maxItems": 0}),
     **named("axolotl_poolTransactions", record({"total": QUANTITY, "transactions": many(record(
@@ -195,6 +196,7 @@ def calls(chain):
         "trace_replayBlockTransactions": [[block, ["trace", "stateDiff"]] for block in heights],
         "trace_filter": [[since], [since | {"toAddress": [chain.emitter], "count": 2}]],
         "debug_getRawTransaction": mined,
+        "axolotl_getReceiptProof": [*mined, Null([UNKNOWN])],
         "debug_storageRangeAt": [[block, 0, chain.emitter, "0x", 9] for block in hashes],
         "debug_accountRange": [["latest", "0x", 2, False, True], ["latest"]],
         "axolotl_getTransactionsByAddress": [[chain.sender], [chain.emitter, {"limit": 2}]],

@@ -122,6 +122,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "axolotl_getCommitCertificate"
         | "axolotl_getEpochRecords"
         | "axolotl_getMembership"
+        | "axolotl_getReceiptProof"
         | "axolotl_status"
         | "debug_getBadBlocks"
         | "debug_getRawBlock"

@@ -25,7 +25,7 @@ use super::{
     otterscan::{self, history::Search, origins},
     own,
     params::{AddressParam, BlockParam, Count, Data, HashParam, Params, Quantity},
-    records,
+    receipt_proof, records,
 };
 
 /// Executes one call.
@@ -95,6 +95,13 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             params.at_most(1)?;
             let Count(after) = params.optional(0)?.unwrap_or(Count(0));
             rpc.heavy(move |rpc| records::history(rpc, Epoch(after)))
+                .await
+        }
+        "axolotl_getReceiptProof" => {
+            params.at_most(2)?;
+            let HashParam(hash) = params.required(0)?;
+            let options = params.optional_object(1)?.unwrap_or_default();
+            rpc.heavy(move |rpc| receipt_proof::page(rpc, &hash, options))
                 .await
         }
         "axolotl_approveChange" => own::approve_change(rpc, params),

@@ -37,6 +37,7 @@ mod otterscan;
 mod own;
 mod params_budget;
 mod places;
+mod receipt_proof;
 mod records;
 mod response;
 mod snapshot;

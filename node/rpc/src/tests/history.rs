@@ -3,7 +3,8 @@
 use super::*;
 
 /// Methods that look up a transaction, and answer `null` where there is none.
-const OF_TRANSACTIONS: [&str; 5] = [
+const OF_TRANSACTIONS: [&str; 6] = [
+    "axolotl_getReceiptProof",
     "eth_getTransactionByHash",
     "eth_getTransactionReceipt",
     "eth_getRawTransactionByHash",

@@ -73,6 +73,23 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
             [json!([]), json!([3])],
             [(json!(["x"]), -32602)],
         ),
+        row(
+            "axolotl_getReceiptProof",
+            "object",
+            [
+                json!([varied.mined[0]]),
+                json!([varied.mined[2], { "trustedBlock": "0x1" }]),
+                json!([varied.mined[2], { "trustedBlock": 1, "after": 1, "below": null }]),
+            ],
+            [
+                (json!([]), -32602),
+                (json!([varied.mined[0], { "trusted": 1 }]), -32602),
+                (
+                    json!([varied.mined[0], { "trustedBlock": u64::MAX }]),
+                    -32000,
+                ),
+            ],
+        ),
         row("axolotl_getMembership", "object", all(), []),
         row(
             "axolotl_getCommitCertificate",

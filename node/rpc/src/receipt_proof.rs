@@ -1,0 +1,51 @@
+//! `axolotl_getReceiptProof`: a page of the proof of a receipt.
+
+use alloy_primitives::B256;
+use axolotl_chain::receipt_proof::{ProofQuery, Unprovable, prove};
+use axolotl_common::Height;
+use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Answer, call::RpcCall, error::RpcError, params::Count, state::unreadable};
+
+/// A [`ProofQuery`] whose heights may also be quantities.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Options {
+    trusted_block: Option<Count>,
+    after: Option<Count>,
+    below: Option<Count>,
+}
+
+/// Returns the page; `null` until the transaction is final.
+pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
+    let Some((height, index)) = rpc.find_transaction(hash)? else {
+        return rpc.json(&Value::Null);
+    };
+    let [trusted_block, after, below] = [options.trusted_block, options.after, options.below]
+        .map(|given| given.map(|Count(height)| Height(height)));
+    let (origin, head) = (rpc.origin_height(), rpc.head_height());
+    if let Some(trusted) = trusted_block.filter(|trusted| !(origin..=head).contains(&trusted.0)) {
+        let message =
+            format!("trusted block {trusted} not found: this chain has blocks {origin} to {head}");
+        return Err(RpcError::server(message).because(BLOCK_NOT_HELD));
+    }
+    match prove(
+        rpc.chain(),
+        (Height(height), index),
+        ProofQuery {
+            trusted_block,
+            after,
+            below,
+        },
+    ) {
+        Ok(page) => rpc.json(&page),
+        // With this reason a gateway asks another node.
+        Err(why @ (Unprovable::NotHeld(_) | Unprovable::NoGenesis)) => {
+            Err(RpcError::server(why.to_string()).because(BLOCK_NOT_HELD))
+        }
+        Err(Unprovable::Storage(error)) => Err(unreadable(error)),
+        Err(Unprovable::Block(error)) => Err(RpcError::internal(error)),
+    }
+}
