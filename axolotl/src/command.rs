@@ -28,6 +28,7 @@ use axolotl_tools::{
         scale::ScaleArgs, upgrade::UpgradeArgs,
     },
     owner::OwnerArgs,
+    proof::VerifyArgs,
     registry::RegistryCommand,
     restore::RestoreArgs,
     send::SendArgs,
@@ -164,10 +165,18 @@ For a chain or node on another machine, this prints the registry's events.")]
     #[command(display_order = ACCOUNTS)]
     Block(BlockArgs),
     /// Show a transaction and its receipt.
-    #[command(after_help = "Example:
-  axolotl tx 0x50f2…                        # the full hash, as printed by `send`")]
+    #[command(after_help = "Examples:
+  axolotl tx 0x50f2…                        # the full hash, as printed by `send`
+  axolotl tx 0x50f2… --proof proof.json     # for `axolotl verify`")]
     #[command(display_order = ACCOUNTS)]
     Tx(TxArgs),
+    /// Check the proof of a receipt offline, against a genesis hash or a trusted block.
+    #[command(after_help = "Examples:
+  axolotl verify proof.json --genesis-hash 0x7f74…
+  axolotl verify proof.json --trusted-block 1200:0x5f3a…
+The exit code is 0 for a valid proof, even of a transaction that failed.")]
+    #[command(display_order = ACCOUNTS)]
+    Verify(VerifyArgs),
     /// Diagnose problems with the local node.
     #[command(after_help = "Examples:
   axolotl doctor
@@ -314,6 +323,7 @@ impl Command {
                 &|args| locate::registry(args, sources),
             )),
             Self::Wallet(args) => axolotl_client::wallet::run(args),
+            Self::Verify(args) => tools::proof::verify(&args),
             Self::Keys(args) => tools::keys::run(args),
             Self::Genesis(args) => axolotl_genesis::run(args),
             Self::Snapshot(args) => tools::snapshot::run(args),

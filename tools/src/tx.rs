@@ -1,10 +1,11 @@
 //! `axolotl tx`: shows one transaction and its receipt.
 
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 use alloy_json_abi::JsonAbi;
 use alloy_primitives::{B256, Bytes, U256};
 use anyhow::{Context, bail};
+use axolotl_chain::TrustedBlock;
 use axolotl_client::{
     json_rpc::{JsonRpc, quantity},
     options::{OutputArgs, RpcArgs, advise},
@@ -20,13 +21,19 @@ use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::{abi::reverted, locate};
+use crate::{abi::reverted, locate, proof};
 
 /// Arguments of `axolotl tx`.
 #[derive(Args, Clone, Debug)]
 pub struct TxArgs {
     /// Hash of the transaction.
     pub hash: String,
+    /// Save a proof of the receipt, which `axolotl verify` checks offline.
+    #[arg(long, value_name = "FILE")]
+    proof: Option<PathBuf>,
+    /// Link the proof to this block, which its verifier trusts.
+    #[arg(long, value_name = "HEIGHT:HASH", requires = "proof")]
+    trusted_block: Option<TrustedBlock>,
     #[command(flatten)]
     rpc: RpcArgs,
     #[command(flatten)]
@@ -36,7 +43,7 @@ pub struct TxArgs {
 /// Prints a transaction and, once it is final, its receipt; `--json` prints the node's documents.
 ///
 /// # Errors
-/// When there is no such transaction, or the node cannot be asked.
+/// When there is no such transaction, the node cannot be asked, or the proof cannot be saved.
 pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let hash: B256 = args.hash.parse().map_err(|_| {
         Usage(format!(
@@ -61,6 +68,13 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
             node.url()
         );
     };
+    if let Some(path) = &args.proof {
+        proof::save(&node, hash, args.trusted_block, path).await?;
+        output::note(&format!(
+            "Saved the proof to {}; `axolotl verify` checks it.",
+            path.display()
+        ));
+    }
     let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null), None).await;
     if args.output.json {
         let mut document = json!({ "transaction": transaction, "receipt": receipt });

@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use crate::{
     fake::{Fake, Faults},
+    proofs,
     tool::{Home, axolotl},
 };
 
@@ -115,6 +116,8 @@ async fn the_page_shows_what_the_commands_print() {
         home.path("archive"),
     )
     .unwrap();
+    let (proof, genesis) = proofs::vector();
+    home.write("proof.json", &proof.to_string());
     home.write("alice.pass", "correct horse battery staple\n");
     home.write(
         "offline1.key",
@@ -136,7 +139,12 @@ async fn the_page_shows_what_the_commands_print() {
     let mut copied = 0;
     let mut faults = Vec::new();
     for block in blocks(&lines) {
-        let shown = show(&home, &fake, &block.words).await;
+        let shown = show(
+            &home,
+            &fake,
+            &block.words.replace("$GENESIS_HASH", &genesis),
+        )
+        .await;
         let expected = &lines[block.output.clone()];
         written.extend(
             lines[copied..block.output.start]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`fake`] | node and registry that answer as the real ones, with faults to choose |
 //! | [`tool`] | runs the program in a directory of its own |
-//! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts`, `buckets` | the commands |
+//! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts`, `buckets`, `proofs` | the commands |
 //! | `replicas` | commands with a list of registry URLs |
 //! | `saved_files` | files as editors and shells save them |
 //! | `gateway_tls` | a gateway with a certificate, and the commands that ask it |
@@ -25,6 +25,7 @@ mod fake;
 mod files;
 mod gateway_tls;
 mod metrics;
+mod proofs;
 mod replicas;
 mod saved_files;
 mod settings;

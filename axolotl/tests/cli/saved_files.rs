@@ -26,7 +26,7 @@ fn forms(text: &str) -> [Vec<u8>; 3] {
 }
 
 /// Runs a command with each form of these files, and with each as a pipe; returns its output, which must not differ.
-async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &str) -> String {
+pub(crate) async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &str) -> String {
     let mut outputs = Vec::new();
     for form in 0..3 {
         for (name, text) in files {

@@ -1,14 +1,11 @@
 //! The file in which a decision collects its approvals. It may be their only copy.
 
-use std::{
-    fs::{self, File, Permissions},
-    io::{self, ErrorKind, Write},
-    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
-    path::{self, Path},
-};
+use std::{fs, io::ErrorKind, path::Path};
 
 use anyhow::{Context, ensure};
 use axolotl_service::user_file;
+
+use crate::files::replace;
 
 /// Largest file with a decision: an appointment has the records of tens of thousands of epochs.
 const MAX_DECISION_BYTES: u64 = 256 << 20;
@@ -35,28 +32,4 @@ pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
 pub(crate) fn write_decision(path: &Path, decision: &impl serde::Serialize) -> anyhow::Result<()> {
     let text = format!("{}\n", serde_json::to_string_pretty(decision)?);
     replace(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
-}
-
-/// Unlike `write_atomic`, follows a link and keeps the mode, since the next holder may be another user.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let old = fs::metadata(path).ok();
-    if old.as_ref().is_some_and(|old| !old.is_file()) {
-        return fs::write(path, bytes);
-    }
-    let path = fs::canonicalize(path).or_else(|_| path::absolute(path))?;
-    let directory = path.parent().unwrap_or(&path);
-    let mut new = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o666))
-        .tempfile_in(directory)?;
-    let file = new.as_file_mut();
-    if let Some(old) = old {
-        // Only root can give a file away, and a USB stick may have neither owners nor modes.
-        let _ = fchown(&*file, Some(old.uid()), Some(old.gid()))
-            .or_else(|_| fchown(&*file, None, Some(old.gid())));
-        let _ = file.set_permissions(old.permissions());
-    }
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    new.persist(&path)?;
-    File::open(directory)?.sync_all()
 }

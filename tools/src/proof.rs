@@ -1,0 +1,80 @@
+//! Receipt proofs: `axolotl tx --proof` saves one, and `axolotl verify` checks it without a network.
+
+mod download;
+mod report;
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::{Context, ensure};
+use axolotl_chain::{
+    TrustedBlock,
+    receipt_proof::{self, MAX_PROOF_BYTES, ReceiptProof},
+};
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+};
+use axolotl_common::{Hash, text::printable};
+use axolotl_service::user_file;
+use axolotl_settings::value;
+use clap::Args;
+use serde_json::json;
+
+pub(crate) use self::download::save;
+
+/// Arguments of `axolotl verify`.
+#[derive(Args, Clone, Debug)]
+pub struct VerifyArgs {
+    /// Proof from `axolotl tx --proof` or from the explorer.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// SHA-256 of the chain's genesis, as printed by `axolotl genesis show`.
+    #[arg(long, env = "GENESIS_HASH", value_name = "HASH")]
+    #[arg(value_parser = value::parsed::<Hash>("64 hexadecimal digits, as `axolotl genesis show` prints them"))]
+    genesis_hash: Option<Hash>,
+    /// A block that you know to be on the chain; give `axolotl tx --proof` the same one.
+    #[arg(long, env = "TRUSTED_BLOCK", value_name = "HEIGHT:HASH")]
+    trusted_block: Option<TrustedBlock>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Checks a proof, and prints what it proves and what it assumes.
+///
+/// # Errors
+/// When there is nothing to check it against, the file cannot be read, or the proof is invalid.
+pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    ensure!(
+        args.genesis_hash.is_some() || args.trusted_block.is_some(),
+        Usage(
+            "a proof cannot vouch for its own chain; give --genesis-hash or --trusted-block, from a source that you trust \
+             (`axolotl genesis show` prints the genesis hash)"
+                .to_owned()
+        )
+    );
+    let name = args.file.display();
+    let text = user_file::read_up_to(&args.file, MAX_PROOF_BYTES as u64)
+        .with_context(|| format!("cannot read the proof {name}"))?;
+    let checked = ReceiptProof::parse(text.as_bytes())
+        .and_then(|proof| receipt_proof::verify(&proof, args.genesis_hash, args.trusted_block));
+    match checked {
+        Ok(receipt) if args.output.json => {
+            let mut document = serde_json::to_value(&receipt)?;
+            document["verified"] = json!(true);
+            output::print_json(&document)?;
+        }
+        Ok(receipt) => output::print(&report::render(&receipt, args.trusted_block))?,
+        Err(error) => {
+            let message = error.to_string();
+            if args.output.json {
+                // A closed standard output must not turn a rejection into exit code 0.
+                let _ = output::print_json(
+                    &json!({ "verified": false, "code": error.code(), "message": message }),
+                );
+            }
+            // The message may quote the file, which somebody else wrote.
+            anyhow::bail!("{name} is NOT verified: {}", printable(&message));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,108 @@
+//! The verdict on a valid proof, for people.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use axolotl_chain::{
+    TrustedBlock,
+    receipt_proof::{Finality, VerifiedReceipt},
+};
+use axolotl_client::{output::time_text, table};
+use axolotl_ledger::amount::ether;
+
+/// Formats what was proven, and then what had to be assumed.
+pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -> String {
+    let outcome = match receipt.success {
+        true => "succeeded",
+        false => "FAILED (it was reverted, and its gas is paid)",
+    };
+    let time = UNIX_EPOCH.checked_add(Duration::from_secs(receipt.timestamp));
+    let mut lines = vec![
+        (
+            "Verified",
+            format!("the transaction is final, and {outcome}"),
+        ),
+        ("Transaction", receipt.transaction.to_string()),
+        ("From", receipt.from.to_string()),
+        (
+            "To",
+            receipt
+                .to
+                .map_or("a new contract".to_owned(), |to| to.to_string()),
+        ),
+        ("Amount", format!("{} ether", ether(receipt.value))),
+    ];
+    if let Some(contract) = receipt.contract_address {
+        lines.push(("Contract", contract.to_string()));
+    }
+    lines.extend([
+        ("Gas used", receipt.gas_used.to_string()),
+        ("Logs", counted(receipt.logs.len())),
+        (
+            "Block",
+            format!("{} ({})", receipt.height, receipt.block_hash),
+        ),
+        (
+            "Time",
+            time.map_or(receipt.timestamp.to_string(), time_text),
+        ),
+    ]);
+    match &receipt.finality {
+        Some(finality) => lines.extend(finality_facts(finality)),
+        None => lines.push((
+            "Signers",
+            "not checked; add --genesis-hash to see them".to_owned(),
+        )),
+    }
+    if let Some(TrustedBlock { height, .. }) = trusted {
+        let link = match receipt.is_ancestor {
+            true => "parent hashes link the receipt's block up to it",
+            false => "the receipt's block is NOT proven to be its ancestor",
+        };
+        lines.push(("Trusted block", format!("{height}; {link}")));
+    }
+    if receipt.assumptions.is_empty() {
+        lines.push(("Assumes", "only the trusted block".to_owned()));
+    }
+    lines.extend(
+        receipt
+            .assumptions
+            .iter()
+            .map(|assumed| ("Assumes", assumed.to_string())),
+    );
+    table::facts(&lines)
+}
+
+fn finality_facts(finality: &Finality) -> [(&'static str, String); 3] {
+    let names = Vec::from_iter(
+        finality
+            .signers
+            .iter()
+            .map(|member| member.node_id.as_str()),
+    );
+    let adoption = match finality.adopted {
+        true => ", whose recovery adopted the block",
+        false => "",
+    };
+    let signers = format!(
+        "{} ({} of {} validators of epoch {}{adoption})",
+        names.join(", "),
+        names.len(),
+        finality.validators,
+        finality.epoch
+    );
+    [
+        (
+            "Chain",
+            format!("{}, genesis {}", finality.chain_id, finality.genesis_hash),
+        ),
+        ("Signers", signers),
+        ("Epoch changes", counted(finality.changes.len())),
+    ]
+}
+
+fn counted(count: usize) -> String {
+    match count {
+        0 => "none".to_owned(),
+        _ => format!("{count}, listed by --json"),
+    }
+}
