@@ -2,11 +2,13 @@
 
 AXOLOTL_PAYEE: an address whose whole history is 10,000 payments of 1 wei, 2 wei and so on.
 AXOLOTL_FULL_BLOCK: the height of a block with 500 of them.
+AXOLOTL_BINARY: the program, which verifies a downloaded proof.
 """
 
 import json
 import os
 import re
+import subprocess
 from datetime import datetime
 from types import SimpleNamespace
 
@@ -17,7 +19,7 @@ from chain import NODES, URLS, compile_contract, dev_account, fees, receipt, sen
 from conftest import REGISTRY, pages, picture
 from eth_account import Account
 from eth_utils import keccak, to_checksum_address
-from playwright.sync_api import expect
+from playwright.sync_api import Page, Route, expect
 
 PAYEE = os.environ.get("AXOLOTL_PAYEE", "")
 FULL_BLOCK = int(os.environ.get("AXOLOTL_FULL_BLOCK", "0"))
@@ -180,6 +182,42 @@ def test_a_wallets_link_leads_to_a_decoded_custom_error(page, shop):
     expect(column(page, "method").nth(3)).to_have_text("withdraw")
     expect(page.locator("#explored .mark.reverted")).to_have_count(4)
     expect(field(page, "Creator").locator("a").first).to_have_attribute("title", shop.owner)
+
+
+def test_a_downloaded_proof_verifies(page: Page, shop: SimpleNamespace) -> None:
+    section = visit(page, f"tx/{shop.custom}").locator("[data-section=proof]")
+    button = section.get_by_role("button", name="Download proof")
+    with page.expect_download() as download:
+        button.click()
+    expect(section).to_contain_text(f"axolotl verify {download.value.suggested_filename}")
+    genesis = NODES[0].provider.make_request("axolotl_status", [])["result"]["genesis_hash"]
+    command = [os.environ["AXOLOTL_BINARY"], "verify", download.value.path(), "--genesis-hash", genesis, "--json"]
+    verdict = json.loads(subprocess.check_output(command, env={}, timeout=60))
+    assert (verdict["verified"], verdict["transaction"], verdict["success"]) == (True, shop.custom, False)
+
+
+def test_a_proof_is_saved_only_with_all_its_pages(page: Page, shop: SimpleNamespace) -> None:
+    answers = [
+        {"result": {"version": 1, "blocks": [1], "headers": [], "next": {"page": 1}}},
+        {"error": {"code": -32000, "message": "refused", "data": {"reason": "block_not_held"}}},
+    ]
+
+    def serve(route: Route) -> None:
+        call = route.request.post_data_json
+        if not isinstance(call, dict) or call["method"] != "axolotl_getReceiptProof":
+            return route.fallback()
+        return route.fulfill(json={"jsonrpc": "2.0", "id": call["id"], **answers[call["params"][1].get("page", 0)]})
+
+    page.route(URLS[0], serve)
+    section = visit(page, f"tx/{shop.transfer}").locator("[data-section=proof]")
+    section.get_by_role("button").click()
+    expect(section.locator("[data-problem=block_not_held]")).to_be_visible()
+    answers[1] = {"result": {"blocks": [2], "headers": [3]}}
+    with page.expect_download() as download:
+        section.get_by_role("button").click()
+    assert json.loads(download.value.path().read_text()) == {"version": 1, "blocks": [1, 2], "headers": [3]}
+    expect(section.locator("[data-problem]")).to_have_count(0)
+    page.unroute(URLS[0])
 
 
 def test_a_block_of_500_is_paged(page):

@@ -95,6 +95,7 @@ def test_old_pages_need_only_the_standard_methods(page: Page) -> None:
     expect(field(page, "Type")).to_contain_text("legacy")
     expect(field(page, "Fee")).to_contain_text("per gas")
     expect(shown.locator("[data-problem]")).to_have_attribute("data-problem", "no_old_trace")
+    expect(shown.locator("[data-section=proof]")).to_have_count(0)
 
 
 def check_lists_end_at_the_origin(page: Page, reason: str) -> None:

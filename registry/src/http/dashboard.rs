@@ -115,6 +115,7 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
         "explorer/paging",
         "explorer/parts",
         "explorer/pool",
+        "explorer/proof",
         "explorer/rpc",
         "explorer/sign_in",
         "explorer/standards",

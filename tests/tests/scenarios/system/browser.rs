@@ -82,6 +82,7 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
     let mut pytest = python::pytest(&environment, &tests.join("test_explorer.py"));
     pytest
         .arg(tests.join("test_dashboard.py"))
+        .env("AXOLOTL_BINARY", binaries::axolotl()?)
         .env("AXOLOTL_PAYEE", PAYEE.to_string())
         .env("AXOLOTL_FULL_BLOCK", full_block.to_string())
         .env("AXOLOTL_REGISTRY_URL", cluster.registry_url())

@@ -51,6 +51,8 @@ export const texts = {
   access_list: "Access list", access_list_size: "addresses: {addresses}, storage keys: {keys}",
   succeeded: "succeeded", reverted: "reverted", pending: "pending", queued: "queued", unknown: "status unknown",
   payment: "ETH transfer", deployment: "Contract creation", delegation: "Delegation", with_data: "Raw data",
+  proof: "Receipt proof", download_proof: "Download proof", proof_hint: "Anyone who knows the chain's genesis hash can check this receipt offline: {command}",
+  no_proof: "The node does not hold this transaction's block.", proof_too_large: "The proof is larger than 64 MiB, which no verifier accepts.",
   no_transaction: "No pool or block holds this hash. If the transaction was just sent, it will appear here.",
   input: "Input", output: "Output", calls: "Calls", logs: "Logs", topics: "Topics", data: "Data", hashed: "hash of the indexed value",
   error: "Error", no_revert_data: "The transaction returned no revert data.", not_decoded: "No known ABI fits these bytes. {link}", add_its_abi: "Add the contract's ABI",

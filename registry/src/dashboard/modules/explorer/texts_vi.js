@@ -51,6 +51,8 @@ export const texts = {
   access_list: "Danh sách truy cập", access_list_size: "{addresses} địa chỉ, {keys} khóa lưu trữ",
   succeeded: "thành công", reverted: "bị hoàn tác", pending: "đang chờ", queued: "chờ nonce", unknown: "chưa rõ kết quả",
   payment: "Chuyển ETH", deployment: "Tạo hợp đồng", delegation: "Ủy quyền", with_data: "Dữ liệu thô",
+  proof: "Bằng chứng biên nhận", download_proof: "Tải bằng chứng", proof_hint: "Ai biết mã băm genesis của chuỗi đều có thể kiểm tra biên nhận này ngoại tuyến: {command}",
+  no_proof: "Nút không lưu khối của giao dịch này.", proof_too_large: "Bằng chứng vượt quá giới hạn 64 MiB nên không thể kiểm tra.",
   no_transaction: "Không có hàng chờ hay khối nào chứa mã băm này. Nếu giao dịch vừa được gửi, nó sẽ hiện ở đây.",
   input: "Dữ liệu vào", output: "Dữ liệu ra", calls: "Các lời gọi", logs: "Log", topics: "Topic", data: "Dữ liệu", hashed: "mã băm của giá trị indexed",
   error: "Lỗi", no_revert_data: "Giao dịch không trả về dữ liệu lỗi.", not_decoded: "Không có ABI nào khớp với các byte này. {link}", add_its_abi: "Thêm ABI của hợp đồng",

@@ -1,5 +1,5 @@
 // @ts-check
-// One transaction: its outcome, fields, token transfers, input, calls and logs.
+// One transaction: its outcome, fields, token transfers, input, calls, logs and proof.
 
 /** @import { Gateway, Log, Receipt, Request, Transaction, View } from "./rpc.js" */
 /** @import { Token, Transfer } from "./tokens.js" */
@@ -13,6 +13,7 @@ import { size } from "./hex.js";
 import { decodeData, decodeEvent } from "./library.js";
 import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, note, stepwise } from "./parts.js";
 import { findWaiting, waitingBadge, whyWaiting } from "./pool.js";
+import { proofDownload } from "./proof.js";
 import { addTimestamps, orProblem, outcomeOf, readOrigin } from "./rpc.js";
 import { hasText, phrase, t } from "./texts.js";
 import { moved, readTokens, tokenLink, transferOf } from "./tokens.js";
@@ -154,6 +155,8 @@ export async function transactionView(request) {
     // A trace executes the block again, which can take seconds: the page does not wait for it.
     trace && section(gateway, "calls", trace.then((root) => callList(gateway, root))).element,
     receipt?.logs.length ? section(gateway, "logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))).filled : null,
+    // This chain's validators did not sign the blocks from before a migration.
+    receipt && readOrigin(gateway).then((origin) => (Number(transaction.blockNumber) > origin ? section(gateway, "proof", Promise.resolve(proofDownload(gateway, transaction.hash))).filled : null)),
   ]);
   const error = trace && outcome === "reverted" ? section(gateway, "error", failure(gateway, transaction, receipt?.revertReason, trace)).element : null;
   const status = receipt ? badge(t(outcome), TONES[outcome]) : waiting ? waitingBadge(waiting) : badge(t("pending"));
