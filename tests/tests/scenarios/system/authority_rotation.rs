@@ -11,6 +11,7 @@ use axolotl_tests::{
 
 use super::{
     offline_keys::{axolotl, new_key, wait_validators},
+    receipt_proofs::prove,
     store_in_etcd::{refused, registry},
 };
 
@@ -222,7 +223,22 @@ async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> any
     site.wait_for("node7", |state| state == NodeState::Healthy)
         .await?;
     load.wait_for_more(3, START).await?;
+    let node = site.first.voters().await?.remove(0);
+    let hash = wait::until("a block with a transfer", START, async || {
+        node.latest_block()
+            .await?
+            .transactions
+            .pop()
+            .context("the head is empty")
+    })
+    .await?;
     site.first.nothing_lost(load).await?;
+    let flags = format!("--rpc {}", node.url());
+    let verdict = prove(&status, hash, &flags, async |line| site.run(line).await).await?;
+    ensure!(
+        verdict["finality"]["epoch"].as_u64() > Some(epoch.0),
+        "{verdict}"
+    );
     site.second.kill_registry().await?;
     site.second.finish().await?;
     site.first.finish().await

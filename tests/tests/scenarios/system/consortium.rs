@@ -4,10 +4,15 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{Timers, document::Step, filled::COPIED, machines::Machines, wait};
+use serde_json::Value;
 
-use super::own_machines::{at, follow, section};
+use super::{
+    own_machines::{at, follow, section},
+    receipt_proofs::{assumes, prove},
+};
 
 const PAGE: &str = "docs/consortium.md";
 /// Timeout for a change of the validators, a recovery included.
@@ -186,6 +191,22 @@ impl Consortium {
             .map(drop)
     }
 
+    /// Sends a transfer on a machine, and returns the verdict on its proof.
+    async fn prove_transfer(&self, machine: u8) -> anyhow::Result<Value> {
+        let axolotl = async |line: &str| {
+            let script = format!("cd ~/axolotl && . ./env.sh && axolotl {line}");
+            self.machines.run(machine, &script).await
+        };
+        let rpc = "--rpc http://localhost:8545";
+        let send = format!(
+            "send --dev 1 {} 1wei --json {rpc}",
+            Account::dev(0).address()
+        );
+        let sent: Value = serde_json::from_str(&axolotl(&send).await?)?;
+        let hash = sent["hash"].as_str().context("no hash")?.parse()?;
+        prove(&self.status().await?, hash, rpc, axolotl).await
+    }
+
     async fn follow(&mut self, title: &str) -> anyhow::Result<Vec<Step>> {
         let steps = section(PAGE, title)?;
         let mut approval = "";
@@ -338,5 +359,12 @@ async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
     chain
         .until("a new block", |status| status.height > healed.height)
         .await?;
+    // This node joined by state sync, after the change of owners.
+    let verdict = chain.prove_transfer(12).await?;
+    ensure!(
+        assumes(&verdict, "recovery")
+            && verdict["finality"]["epoch"].as_u64() > Some(recovered.epoch.0),
+        "{verdict}"
+    );
     chain.machines.finish().await
 }

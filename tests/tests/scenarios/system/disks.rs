@@ -9,9 +9,10 @@ use axolotl_common::{
     NodeId,
     registry_api::{NodeState, StatusResponse},
 };
-use axolotl_tests::{cluster::CALL, files, monitoring::Monitoring, processes, wait};
+use axolotl_tests::{checks, cluster::CALL, files, monitoring::Monitoring, processes, wait};
 use serde_json::{Value, json};
 
+use super::receipt_proofs::prove;
 use crate::own_chain::{Machine, receipt};
 
 /// Batches, their transactions, and the calldata of each: together more than the budget. The pool holds a batch, but not all.
@@ -145,6 +146,15 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
     // The gateway takes turns among the nodes.
     for _ in 0..6 {
         ensure!(history(&gateway, hash, height).await? == expected);
+    }
+    let (recent, head) = send_batch(&gateway).await?;
+    checks::reach(&direct, head).await?;
+    for (hash, node) in [(hash, &gateway), (recent, &direct)] {
+        let flags = format!("--rpc {}", node.url());
+        prove(&status, hash, &flags, async |line| {
+            machine.type_in(line).await
+        })
+        .await?;
     }
 
     // The supervisor starts the registry again.

@@ -46,6 +46,7 @@ mod package_on_debian;
 mod partitions;
 mod power_cut;
 mod readme;
+mod receipt_proofs;
 mod recovery_operator;
 mod registry_failures;
 mod releases;

@@ -7,8 +7,9 @@ use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RIS
 use super::{
     archive,
     shell::Kind,
-    site::{Site, eventually, validators, warns},
+    site::{REMOTE, Site, eventually, validators, warns},
 };
+use crate::system::receipt_proofs::prove;
 
 /// Waits until the chain is whole again, and says so itself.
 pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
@@ -109,7 +110,8 @@ pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that there is one chain with every acknowledged transaction, that its archive is intact, and that every alert is resolved.
+/// Checks that there is one chain with every acknowledged transaction, that its proofs verify, that its archive is intact, and
+/// that every alert is resolved.
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
     let status = settled(&site).await?;
     ensure!(
@@ -127,6 +129,12 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
         site.client
             .check(&JsonRpc::over(site.http.clone(), url)?)
             .await?;
+    }
+    if !site.shell.lacks("verify").await? {
+        let axolotl = async |line: &str| site.shell.run(&format!("{REMOTE} {line}")).await;
+        for hash in site.client.samples() {
+            prove(&status, hash, "", &axolotl).await?;
+        }
     }
     if site.deployment.archived {
         archive::verify(&site).await?;

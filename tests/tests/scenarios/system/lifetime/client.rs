@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use alloy_primitives::{U256, utils::Unit};
+use alloy_primitives::{B256, U256, utils::Unit};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_tests::{
@@ -102,6 +102,12 @@ impl Client {
 
     pub(super) fn count(&self) -> usize {
         self.receipts.borrow().len()
+    }
+
+    /// Returns the hashes of the first, the middle and the last acknowledged transaction.
+    pub(super) fn samples(&self) -> [B256; 3] {
+        let all = self.receipts.borrow();
+        [0, all.len() / 2, all.len() - 1].map(|index| all[index].hash)
     }
 
     /// Waits for the receipt of a transfer that is sent from now on.
