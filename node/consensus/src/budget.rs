@@ -1,10 +1,16 @@
 //! Time limit for the transactions that the proposer executes for one block.
 //!
 //! The execution of a block must fit into a round, on the slowest validator whose vote is needed. Nobody knows how
-//! slow that validator is, so the budget adapts: a height that was decided after round 0 halves it, each height
+//! slow that validator is, so the budget adapts: a height that execution delayed beyond round 0 halves it, each height
 //! decided in round 0 raises it by an eighth. The budget outlives the height: a leader stays for many heights, and
 //! would otherwise propose the block that failed again and again. Within a height each round has half the budget of
 //! the one before, and late rounds propose empty blocks.
+//!
+//! A node sees only its own executions. A slow peer looks like a lost message or a stalled disk, except that it makes
+//! proposals fail repeatedly.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -19,10 +25,26 @@ const LEAST_SHARE: u32 = 64;
 const RAISE_PARTS: u32 = 8;
 /// From this round on blocks are empty.
 const EMPTY_FROM_ROUND: u32 = 6;
+/// Two failed proposals within so many heights are blamed on a slow peer. A halved budget takes six heights to grow back
+/// to the size that failed.
+const REPEAT_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
 pub fn build_budget(timing: &Timing) -> Duration {
     Duration::from_millis(timing.propose_ms) / SHARE_OF_TIMEOUT
+}
+
+/// How round 0 of a height ended, as far as this node saw.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FirstRound {
+    /// It decided the height.
+    Decided,
+    /// It failed without a proposal, so a smaller block would not have helped.
+    NoProposal,
+    /// It failed despite a proposal, for an unknown reason.
+    Failed,
+    /// It failed, and this node was still executing at the propose timeout.
+    Overran,
 }
 
 /// The budget of the blocks that this node proposes.
@@ -30,21 +52,34 @@ pub fn build_budget(timing: &Timing) -> Duration {
 pub(crate) struct BuildBudget {
     most: Duration,
     now: Duration,
+    /// Heights for which another failed proposal counts as a repeat.
+    repeat_window: u32,
 }
 
 impl BuildBudget {
     pub(crate) fn new(timing: &Timing) -> Self {
         let most = build_budget(timing);
-        Self { most, now: most }
+        Self {
+            most,
+            now: most,
+            repeat_window: 0,
+        }
     }
 
-    /// Adapts the budget to a height that was decided by votes in this round.
-    pub(crate) fn decided(&mut self, round: Round) {
-        self.now = if round == Round(0) {
-            (self.now + self.now / RAISE_PARTS).min(self.most)
-        } else {
-            (self.now / 2).max(self.most / LEAST_SHARE)
-        };
+    /// Adapts the budget to a height that was decided by votes.
+    pub(crate) fn decided(&mut self, first_round: FirstRound) {
+        let is_repeat = self.repeat_window > 0;
+        self.repeat_window = self.repeat_window.saturating_sub(1);
+        match first_round {
+            FirstRound::Decided => self.now = (self.now + self.now / RAISE_PARTS).min(self.most),
+            FirstRound::NoProposal => {}
+            FirstRound::Failed | FirstRound::Overran => {
+                self.repeat_window = REPEAT_HEIGHTS;
+                if is_repeat || first_round == FirstRound::Overran {
+                    self.now = (self.now / 2).max(self.most / LEAST_SHARE);
+                }
+            }
+        }
     }
 
     /// Returns the budget of a block for this round; zero: only what must be in the block.
@@ -54,43 +89,5 @@ impl BuildBudget {
         } else {
             self.now / (1 << round.0)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn it_halves_at_once_and_comes_back_slowly() {
-        let ms = Duration::from_millis;
-        let mut budget = BuildBudget::new(&Timing::default());
-        assert_eq!(budget.in_round(Round(0)), ms(150));
-        assert_eq!(budget.in_round(Round(1)), ms(75));
-        assert_eq!(budget.in_round(Round(5)), ms(150) / 32);
-        assert_eq!(budget.in_round(Round(6)), Duration::ZERO);
-        assert_eq!(budget.in_round(Round(u32::MAX)), Duration::ZERO);
-        budget.decided(Round(3));
-        assert_eq!(budget.in_round(Round(0)), ms(75), "one height, one half");
-        for _ in 0..40 {
-            budget.decided(Round(1));
-        }
-        assert_eq!(
-            budget.in_round(Round(0)),
-            ms(150) / LEAST_SHARE,
-            "never zero"
-        );
-        let mut heights = 0;
-        while budget.in_round(Round(0)) < ms(150) {
-            budget.decided(Round(0));
-            heights += 1;
-        }
-        assert!((30..=60).contains(&heights), "{heights} heights");
-        budget.decided(Round(0));
-        assert_eq!(
-            budget.in_round(Round(0)),
-            ms(150),
-            "never more than the most"
-        );
     }
 }

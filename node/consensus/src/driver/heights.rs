@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use axolotl_common::Round;
+use axolotl_common::{CommitCertificate, Round};
 
 use super::{Current, Driver, Phase};
 use crate::{
     amnesia::{AmnesiaCheck, LogEnd, LossSign, Testimony},
     bodies::{Bodies, BodyState, ProposedIn},
+    budget::FirstRound,
     context::core::{Core, CoreInput},
     effect::{Effect, FatalError},
     input::{HeightStart, Now, TimerId, TimerKind},
@@ -81,13 +82,28 @@ impl Driver {
             && decided.height.next() == start.height
             && self.height() < Some(start.height)
         {
-            self.budget.decided(decided.round);
+            self.budget.decided(self.first_round(decided));
         }
         let head = start.last_certificate.as_ref();
         if let Some(vote) = head.and_then(|head| head.precommit_of(&self.signer.me())) {
             self.own_vote_seen(vote);
         }
         self.enter(now, start, Vec::new())
+    }
+
+    /// Returns how round 0 of a decided height ended.
+    fn first_round(&self, decided: &CommitCertificate) -> FirstRound {
+        let had_proposal = |current: &Current| {
+            current.signed.contains_key(&Round(0))
+                || *current.committee.proposer(Round(0)) == self.signer.me()
+        };
+        let current = self.current.as_ref();
+        match current.filter(|current| current.start.height == decided.height) {
+            _ if decided.round == Round(0) => FirstRound::Decided,
+            Some(current) if current.overran => FirstRound::Overran,
+            Some(current) if had_proposal(current) => FirstRound::Failed,
+            _ => FirstRound::NoProposal,
+        }
     }
 
     /// Cancels the building and execution of blocks for the height.
@@ -139,6 +155,7 @@ impl Driver {
             check: None,
             round: None,
             slowest: Duration::ZERO,
+            overran: false,
             stretch: Duration::ZERO,
             heard: std::collections::BTreeMap::new(),
             fed: std::collections::BTreeSet::new(),
@@ -360,6 +377,11 @@ impl Driver {
     pub(super) fn elapsed(&mut self, now: Now, id: TimerId) -> Result<(), FatalError> {
         if self.height() != Some(id.height) || !self.timers.remove(&id) {
             return Ok(());
+        }
+        if (id.kind, id.round) == (TimerKind::Propose, Round(0))
+            && let Some(current) = &mut self.current
+        {
+            current.overran = current.build.is_some() || current.check.is_some();
         }
         match id.kind {
             TimerKind::NextBlock => self.start_or_rest(),

@@ -108,6 +108,8 @@ struct Current {
     round: Option<Round>,
     /// Longest execution that ended in this round.
     slowest: Duration,
+    /// Whether a build or check was still running at the propose timeout of round 0.
+    overran: bool,
     /// Lower bound of every timeout: see [`checks`].
     stretch: Duration,
     /// Highest round of this height in which each validator sent a message.

@@ -10,7 +10,7 @@ use crate::{
         losses::random_loss,
         random_setup, rate, run,
         schedules::with_speeds,
-        seeds,
+        seeds, steady_setup,
         world::{Outcome, Setup, heavy::Heavy},
     },
 };
@@ -64,6 +64,42 @@ fn four_validators_of_different_speed_one_liar() {
 #[test]
 fn seven_validators_of_different_speed_two_liars() {
     speeds(7, 2, SEEDS);
+}
+
+/// Four validators with more work than their blocks hold. Node 0 leads.
+fn backlog(seed: u64) -> Setup {
+    let mut setup = steady_setup(seed, 4);
+    setup.plan.heal_at = 5 * SECOND;
+    setup.plan.transaction_every = 20_000;
+    setup.plan.transaction_cost = 15_000;
+    setup
+}
+
+#[test]
+fn a_leader_that_dies_or_is_cut_off_does_not_shrink_blocks() {
+    for seed in seeds(4) {
+        for fault in [Fault::Crash(0), Fault::CutOneWay(0)] {
+            let mut setup = backlog(seed);
+            setup.plan.events = vec![(SECOND, fault)];
+            let outcome = run_or_panic(setup);
+            assert!(outcome.late_rounds > 0, "seed {seed}");
+            assert_eq!(outcome.tally.get("reduced budget"), None, "seed {seed}");
+        }
+    }
+}
+
+/// The fast validators never overrun a timeout themselves, and need the vote of a slow one.
+#[test]
+fn blocks_shrink_until_slow_validators_keep_up() {
+    for seed in seeds(4) {
+        let mut setup = backlog(seed);
+        setup.plan.heal_at = 10 * SECOND;
+        setup.plan.speeds = vec![1, 1, 5, 5];
+        let outcome = run_or_panic(setup);
+        assert!(outcome.tally.contains_key("reduced budget"), "seed {seed}");
+        let (late, blocks) = (outcome.late_rounds as u64, outcome.blocks);
+        assert!(2 * late < blocks, "seed {seed}: {late} of {blocks} late");
+    }
 }
 
 /// Two of four are away for three hours, in which the others go through round after round.

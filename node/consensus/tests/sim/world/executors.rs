@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, SignedRecord};
-use axolotl_consensus::{Input, Verdict, timestamps};
+use axolotl_consensus::{Input, Verdict, build_budget, timestamps};
 use bytes::Bytes;
 use rand::Rng;
 
@@ -68,6 +68,9 @@ impl World {
     ) -> Result<(), Violation> {
         let plan = &self.setup.plan;
         let speed = plan.speeds.get(node).copied().unwrap_or(1);
+        if round == Round(0) && budget < build_budget(&plan.pacing.timing) {
+            *self.tally.entry("reduced budget".into()).or_default() += 1;
+        }
         let budget = Micros::try_from(budget.as_micros()).unwrap();
         let most = match speed * plan.transaction_cost {
             _ if budget == 0 => 0,

@@ -1,0 +1,59 @@
+use super::*;
+
+#[test]
+fn it_halves_at_once_and_comes_back_slowly() {
+    let ms = Duration::from_millis;
+    let mut budget = BuildBudget::new(&Timing::default());
+    assert_eq!(budget.in_round(Round(0)), ms(150));
+    assert_eq!(budget.in_round(Round(1)), ms(75));
+    assert_eq!(budget.in_round(Round(5)), ms(150) / 32);
+    assert_eq!(budget.in_round(Round(6)), Duration::ZERO);
+    assert_eq!(budget.in_round(Round(u32::MAX)), Duration::ZERO);
+    budget.decided(FirstRound::Overran);
+    assert_eq!(budget.in_round(Round(0)), ms(75), "one height, one half");
+    for _ in 0..40 {
+        budget.decided(FirstRound::Overran);
+    }
+    assert_eq!(
+        budget.in_round(Round(0)),
+        ms(150) / LEAST_SHARE,
+        "never zero"
+    );
+    let mut heights = 0;
+    while budget.in_round(Round(0)) < ms(150) {
+        budget.decided(FirstRound::Decided);
+        heights += 1;
+    }
+    assert!((30..=60).contains(&heights), "{heights} heights");
+    budget.decided(FirstRound::Decided);
+    assert_eq!(
+        budget.in_round(Round(0)),
+        ms(150),
+        "never more than the most"
+    );
+}
+
+fn millis_after(heights: &[FirstRound]) -> u128 {
+    let mut budget = BuildBudget::new(&Timing::default());
+    for height in heights {
+        budget.decided(*height);
+    }
+    budget.in_round(Round(0)).as_millis()
+}
+
+#[test]
+fn dead_leaders_do_not_shrink_it() {
+    use FirstRound::{Failed, NoProposal};
+    let heights = [NoProposal, NoProposal, Failed, NoProposal];
+    assert_eq!(millis_after(&heights), 150);
+}
+
+#[test]
+fn a_failed_proposal_halves_it_only_soon_after_another() {
+    for (between, expected) in [(0, 75), (7, 75), (8, 150)] {
+        let mut heights = vec![FirstRound::Failed];
+        heights.resize(1 + between, FirstRound::Decided);
+        heights.push(FirstRound::Failed);
+        assert_eq!(millis_after(&heights), expected, "{between} between");
+    }
+}
