@@ -218,6 +218,6 @@ fn root_time_is_reserved_once_for_each_key_of_a_block() {
     });
     let reserved = Reserved::default();
     build(&chain, &mut Queue::new(stores.to_vec()), &reserved);
-    // Beside each transaction: sender, beneficiary, contract and slot; nothing; a slot; a sender.
-    assert_eq!(*reserved.0.borrow(), [5, 1, 2, 2]);
+    // Sender, beneficiary, contract and slot; nothing; a slot; a sender.
+    assert_eq!(*reserved.0.borrow(), [4, 0, 1, 1]);
 }

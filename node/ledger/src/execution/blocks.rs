@@ -467,8 +467,7 @@ impl<'a> Run<'a> {
             return Err(Refusal::Interrupted);
         }
         reserved.extend(new);
-        // The transaction is itself a key, in the tries of transactions and receipts.
-        meter.reserve(keys.saturating_add(1));
+        meter.reserve(keys);
         Ok(())
     }
 }

@@ -52,7 +52,7 @@ pub trait TimeLimit {
     /// so it must be cheap.
     fn left(&self) -> Option<Duration>;
 
-    /// Reserves time for so many more keys in the roots of a block that is built.
+    /// Reserves time for so many more keys in the state root of a block that is built.
     fn reserve(&self, _keys: u32) {}
 
     /// Returns whether the execution may be stopped for its memory, too. That of a block with a quorum behind it may not.

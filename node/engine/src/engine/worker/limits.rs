@@ -90,7 +90,7 @@ pub(super) struct BuildLimit<'a> {
     /// `None` before the first transaction: the mandatory parts of a block have no limit.
     transaction: Cell<Option<Instant>>,
     root_cost: RootCost,
-    /// Keys in the roots of the block.
+    /// Accounts and slots that the block changes.
     keys: Cell<u32>,
     /// When the last transaction ended: the roots are computed next.
     executed: Cell<Instant>,
@@ -222,7 +222,9 @@ impl TxSource for Timed<'_> {
     }
 
     fn closed(&mut self, preview: &Block) {
-        (self.on_closed)(preview, self.limit.keys.get() as usize);
+        // Each transaction is a key in the tries of transactions and receipts.
+        let keys = self.limit.keys.get() as usize + preview.transactions.len();
+        (self.on_closed)(preview, keys);
     }
 
     fn interrupted(&mut self, tx: &Tx) {

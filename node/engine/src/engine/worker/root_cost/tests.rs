@@ -1,0 +1,26 @@
+use super::*;
+
+#[test]
+fn the_estimate_settles_at_the_measured_cost_within_its_bounds() {
+    for (measured, expected) in [(1, 20), (45, 45), (5_000, 80)] {
+        let mut cost = RootCost::default();
+        for _ in 0..20 {
+            cost.record(1_000, Duration::from_millis(measured));
+        }
+        assert_eq!(cost.of(1_000).as_millis(), expected);
+    }
+}
+
+#[test]
+fn one_stall_raises_the_estimate_little_and_lasting_slowness_fully() {
+    let (us, stall) = (Duration::from_micros, Duration::from_secs(5));
+    let mut cost = RootCost(us(40));
+    cost.record(MIN_SAMPLE_KEYS - 1, stall);
+    assert_eq!(cost.of(1), us(40), "too few keys to tell");
+    cost.record(1_000, stall);
+    assert_eq!(cost.of(1), us(50));
+    for _ in 0..7 {
+        cost.record(1_000, stall);
+    }
+    assert!(cost.of(1) > us(75), "{cost:?}");
+}
