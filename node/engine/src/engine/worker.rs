@@ -456,23 +456,13 @@ impl Worker {
             builder,
             requests: Vec::new(),
         };
-        match self
+        let built = self
             .heavy
-            .build((&self.chain, &self.txpool), attributes, tx, control)
-        {
-            Ok(built) => {
-                self.metrics.executed(began.elapsed());
-                self.keep(built, began, false);
-            }
-            Err(ExecutionError::State(error)) => return Err(error.into()),
-            Err(error) => {
-                tracing::debug!(height = %block.height, %error, "a heavy block was not built");
-            }
-        }
-        Ok(())
+            .build((&self.chain, &self.txpool), attributes, tx, control);
+        self.keep_for_check(block.height, built, began)
     }
 
-    /// Keeps the result of a preview if a check would find it valid. Why it would not is left for the check to report.
+    /// Executes the leader's preview.
     fn preview(
         &mut self,
         height: Height,
@@ -490,13 +480,24 @@ impl Worker {
         else {
             return Ok(());
         };
-        match self.chain.complete(preview, limit) {
+        let executed = self.chain.complete(preview, limit);
+        self.keep_for_check(height, executed, began)
+    }
+
+    /// Keeps a valid block that was executed ahead of its proposal. An invalid one is left for the check to report.
+    fn keep_for_check(
+        &mut self,
+        height: Height,
+        executed: Result<ExecutedBlock, ExecutionError>,
+        began: Instant,
+    ) -> Result<(), EngineError> {
+        match executed {
             Ok(executed) => {
                 self.metrics.executed(began.elapsed());
                 self.keep(executed, began, false);
             }
             Err(ExecutionError::State(error)) => return Err(error.into()),
-            Err(error) => tracing::debug!(%height, %error, "a preview is of no use"),
+            Err(error) => tracing::debug!(%height, %error, "an announced block was not executed"),
         }
         Ok(())
     }
