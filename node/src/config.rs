@@ -167,10 +167,10 @@ pub struct NodeArgs {
     /// of its container, or `512m`.
     #[arg(long, env = "MEMORY_BUDGET", value_parser = value::size(64 << 20))]
     memory_budget: Option<u64>,
-    /// Maximum number of transactions in the pool.
-    #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS", default_value = "20000")]
+    /// Maximum number of transactions in the pool. If unset, 20000, and more at a raised gas limit as far as the memory budget allows.
+    #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS")]
     #[arg(value_parser = value::at_least(1_usize))]
-    mempool_max_transactions: usize,
+    mempool_max_transactions: Option<usize>,
     /// Maximum number of transactions per sender in the pool.
     #[arg(long, env = "MEMPOOL_MAX_PER_SENDER", default_value = "2048")]
     #[arg(value_parser = value::at_least(1_usize))]
@@ -267,8 +267,8 @@ pub struct Config {
     pub lookups: Lookups,
     /// Memory that the node plans for, bytes.
     pub memory_budget: u64,
-    /// Most transactions in the pool.
-    pub mempool_max_transactions: usize,
+    /// Most transactions in the pool; `None` follows the gas limit.
+    pub mempool_max_transactions: Option<usize>,
     /// Most transactions of one sender in the pool.
     pub mempool_max_per_sender: usize,
     /// Where traces go, if anywhere.

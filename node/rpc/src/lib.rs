@@ -241,6 +241,7 @@ struct Rpc {
     merged: Arc<Places>,
     reads: Arc<Places>,
     admissions: Arc<eth::send::Admissions>,
+    burst_permits: Arc<tokio::sync::Semaphore>,
     bodies: BodyBudget,
     params: ParamsBudget,
     /// Budget for answers.
@@ -284,6 +285,7 @@ impl Rpc {
             merged,
             reads: Places::new(reads),
             admissions: groups::Groups::new(heavy / 2, eth::send::admit),
+            burst_permits: eth::send::burst_permits(),
             bodies,
             params: ParamsBudget::new(),
             answers,

@@ -110,6 +110,11 @@ impl Storage {
     }
 }
 
+/// Transactions in the pool at the default gas limit.
+const POOL_TRANSACTIONS: usize = 20_000;
+/// A higher gas limit enlarges the pool by at most one over this of the memory budget, which the chain's caches leave free.
+const POOL_GROWTH_PART: u64 = 24;
+
 /// Opens the pool, and adds the transactions of its journal, on the blocking pool: senders are
 /// recovered.
 async fn open_pool(
@@ -117,8 +122,16 @@ async fn open_pool(
     data: &DataDir,
     chain: &Chain,
 ) -> anyhow::Result<(TxPool, Readmission)> {
+    let (max_count, growth_bytes) = match config.mempool_max_transactions {
+        Some(count) => (count, 0),
+        None => (
+            POOL_TRANSACTIONS,
+            (config.memory_budget / POOL_GROWTH_PART) as usize,
+        ),
+    };
     let limits = TxPoolLimits {
-        max_count: config.mempool_max_transactions,
+        max_count,
+        growth_bytes,
         max_per_sender: config.mempool_max_per_sender,
         ..TxPoolLimits::default()
     };

@@ -27,6 +27,7 @@ mod room;
 mod test_chain;
 #[cfg(test)]
 mod tests;
+mod throughput;
 mod waiting;
 
 use std::{
@@ -82,7 +83,8 @@ pub struct TxPool {
 impl TxPool {
     /// An empty pool without a journal.
     pub fn new(spec: Arc<ChainSpec>, limits: TxPoolLimits) -> Self {
-        let pool = Pool::new(limits, spec.base_fee_floor);
+        let mut pool = Pool::new(limits, spec.base_fee_floor);
+        pool.follow_gas_limit(spec.genesis_params().gas_limit);
         Self {
             params: Arc::new(RwLock::new(spec.genesis_params())),
             spec,
@@ -129,13 +131,21 @@ impl TxPool {
         if lock(&self.pool).room().is_open() {
             return Ok(());
         }
+        self.check_priority(raw)
+    }
+
+    /// As [`Self::check_room`] when there is no room: a transaction passes only if it pays more, is known or may close a gap.
+    ///
+    /// # Errors
+    /// [`TxPoolError::Full`].
+    pub fn check_priority(&self, raw: &[u8]) -> Result<(), TxPoolError> {
         // The complete check names what is wrong with bytes that are no transaction, and what is known already.
         let Some((fees, nonce)) = FeeCaps::read_with_nonce(raw) else {
             return Ok(());
         };
         let hash = keccak256(raw);
         let pool = lock(&self.pool);
-        if pool.room().is_open_to(fees) || pool.knows(&hash) || pool.has_gap_at(nonce) {
+        if pool.room().is_outbid_by(fees) || pool.knows(&hash) || pool.has_gap_at(nonce) {
             return Ok(());
         }
         drop(pool);
@@ -196,6 +206,7 @@ impl TxPool {
         }
         *self.params.write().unwrap_or_else(PoisonError::into_inner) = params;
         self.change(|pool| {
+            pool.follow_gas_limit(params.gas_limit);
             for tx in pool.by_arrival() {
                 if self.check(&tx).is_err() {
                     pool.remove(&tx.hash());
@@ -408,7 +419,9 @@ impl TxPool {
     pub fn on_block(&self, txs: &[Tx], state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
         self.change(|pool| {
             pool.on_block(txs, state, base_fee);
-            pool.expire(self.created.elapsed());
+            let now = self.created.elapsed();
+            pool.measure_throughput(now, txs.len());
+            pool.expire(now);
         });
     }
 

@@ -1,6 +1,7 @@
 //! Bounds and errors of the pool.
 
 use alloy_primitives::U256;
+use axolotl_common::limits::DEFAULT_GAS_LIMIT;
 use axolotl_ledger::{Role, Transaction, TransactionError};
 
 use super::journal::JournalFailure;
@@ -12,18 +13,41 @@ pub struct TxPoolLimits {
     pub max_count: usize,
     /// Memory in all, bytes, estimated: as above.
     pub max_bytes: usize,
+    /// Further memory, bytes, within which both bounds grow in proportion to a gas limit above the default.
+    pub growth_bytes: usize,
     /// Transactions of one sender: more are refused, except those that its queued ones wait for.
     pub max_per_sender: usize,
     /// How far a nonce may lie above the account's: further ones are refused.
     pub max_nonce_gap: u64,
 }
 
-/// The part of the pool that clients of this node may fill is one over this number: by default 4,096 transactions,
-/// which is seconds of a busy chain. The rest is for what other nodes have accepted by then: refusing that leaves gaps
+/// Transactions that clients can send to an idle chain at once, however slow the node is.
+pub const BURST: usize = 2_048;
+
+/// The part of the pool that clients of this node may fill is one over this number: by default about five blocks
+/// of transfers. The rest is for what other nodes have accepted by then: refusing that leaves gaps
 /// in the nonces of its senders, and room in blocks.
 const CLIENTS_PART: usize = 4;
 
 impl TxPoolLimits {
+    /// Returns the pool's memory at the highest gas limit, bytes.
+    pub(crate) const fn grown_bytes(&self) -> usize {
+        self.max_bytes + self.growth_bytes
+    }
+
+    /// Returns the bounds at a gas limit.
+    pub(crate) fn at_gas_limit(self, gas_limit: u64) -> Self {
+        let by_gas = gas_limit as f64 / DEFAULT_GAS_LIMIT as f64;
+        let by_memory = self.grown_bytes() as f64 / self.max_bytes as f64;
+        let scale = |bound: usize| (bound as f64 * by_gas.min(by_memory).max(1.0)) as usize;
+        Self {
+            max_count: scale(self.max_count),
+            max_bytes: scale(self.max_bytes),
+            growth_bytes: 0,
+            ..self
+        }
+    }
+
     /// Executable transactions beyond which a client's must pay more than the cheapest of them.
     pub(crate) fn for_clients(&self) -> usize {
         (self.max_count / CLIENTS_PART).max(1)
@@ -35,6 +59,7 @@ impl Default for TxPoolLimits {
         Self {
             max_count: 16_384,
             max_bytes: 24 << 20,
+            growth_bytes: 0,
             max_per_sender: 2_048,
             max_nonce_gap: 2_048,
         }
@@ -139,7 +164,7 @@ pub enum TxPoolError {
     /// The sender has too many in the pool.
     #[error("account limit exceeded: {0} transactions of this sender are in the pool")]
     SenderLimit(usize),
-    /// The pool is full of transactions that pay no less.
+    /// The pool, the sender's share of a busy pool, or the queue for admission is full.
     #[error("txpool is full")]
     Full,
     /// The transaction exceeded the limits of a block of its own.

@@ -31,6 +31,7 @@ use super::{
     limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
+    throughput::Throughput,
     waiting::{self, WaitingPage},
 };
 
@@ -46,7 +47,13 @@ const MAX_EMPTY_BLOCKS: u32 = 512;
 /// The pool.
 #[derive(Debug)]
 pub struct Pool {
+    /// The bounds at the default gas limit.
+    configured: TxPoolLimits,
+    /// The bounds at the highest gas limit so far: a lower one must not evict accepted transactions.
     limits: TxPoolLimits,
+    /// Places for clients at the current gas limit.
+    places: usize,
+    throughput: Throughput,
     /// Base fee that the indexes are ordered by.
     base_fee: u64,
     /// Counts how often the indexes were rebuilt.
@@ -76,7 +83,10 @@ impl Pool {
     /// An empty pool.
     pub fn new(limits: TxPoolLimits, base_fee: u64) -> Self {
         Self {
+            configured: limits,
             limits,
+            places: limits.for_clients(),
+            throughput: Throughput::default(),
             base_fee,
             generation: 0,
             seq: 0,

@@ -3,7 +3,7 @@
 //! A node that accepted until its pool was full would accept what other nodes have no place for any more: their pools are
 //! as full. So clients have a part of the places ([`TxPoolLimits::for_clients`](super::TxPoolLimits)). Once half of them are
 //! taken, nothing behind a missing nonce is accepted, and from each sender its share only; once all are, only what
-//! pays more than the cheapest.
+//! pays more than the cheapest. Under a lasting backlog the places shrink to [what blocks take](crate::throughput).
 //!
 //! Transactions behind a missing nonce have as many places again. Without that bound, clients that send on after a refusal
 //! fill the pool with them. Each that is evicted then leaves another gap, until hardly a sender has an executable transaction.
@@ -17,6 +17,8 @@ use super::{limits::TxPoolError, queue::price_of};
 pub(super) struct Room {
     /// Executable transactions up to which clients are served.
     pub(super) places: usize,
+    /// Executable transactions from which on each sender gets only its share.
+    pub(super) shared_from: usize,
     /// Executable transactions in the pool.
     pub(super) executable: usize,
     /// Transactions behind a missing nonce in the pool.
@@ -35,16 +37,16 @@ impl Room {
         self.executable < self.places
     }
 
-    /// Returns whether there is room for a transaction that offers this much.
-    pub(super) fn is_open_to(&self, fees: FeeCaps) -> bool {
+    /// Returns whether a transaction offers more than the cheapest.
+    pub(super) fn is_outbid_by(&self, fees: FeeCaps) -> bool {
         let price = price_of(fees, self.base_fee);
-        self.is_open() || self.cheapest.is_none_or(|cheapest| cheapest < price)
+        self.cheapest.is_none_or(|cheapest| cheapest < price)
     }
 
     /// Checks whether a transaction with a new nonce is accepted from a sender that has `count` others in the pool.
     ///
     /// # Errors
-    /// [`TxPoolError::Full`], or [`TxPoolError::SenderLimit`] when the sender has its share.
+    /// [`TxPoolError::Full`], also when the sender has its share: that depends on the load, not on a limit of the account.
     pub(super) fn check(
         &self,
         fees: FeeCaps,
@@ -54,15 +56,15 @@ impl Room {
         if is_behind_gap && self.queued >= self.places {
             return Err(TxPoolError::Full);
         }
-        if self.executable < self.places / 2 {
+        if self.executable < self.shared_from {
             return Ok(());
         }
-        if is_behind_gap || !self.is_open_to(fees) {
+        if is_behind_gap || !(self.is_open() || self.is_outbid_by(fees)) {
             return Err(TxPoolError::Full);
         }
         let share = self.places / self.senders.max(1);
         if count > 0 && count >= share {
-            return Err(TxPoolError::SenderLimit(count));
+            return Err(TxPoolError::Full);
         }
         Ok(())
     }

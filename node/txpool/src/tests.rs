@@ -33,6 +33,7 @@ pub(super) fn limits(max_count: usize) -> TxPoolLimits {
     TxPoolLimits {
         max_count,
         max_bytes: 1 << 20,
+        growth_bytes: 0,
         max_per_sender: 8,
         max_nonce_gap: 10,
     }
@@ -260,7 +261,7 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     // Then nothing behind a gap, and a share for each sender.
     assert_eq!(client(1, 1, 1), Err(TxPoolError::Full));
     client(1, 0, 1).unwrap();
-    assert_eq!(client(0, 5, 1), Err(TxPoolError::SenderLimit(5)));
+    assert_eq!(client(0, 5, 1), Err(TxPoolError::Full));
     client(2, 0, 1).unwrap();
     client(3, 0, 1).unwrap();
     // Then only what pays more; what the pool has is refused for that reason.

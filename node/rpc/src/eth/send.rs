@@ -6,9 +6,12 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
+use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError, limits::BURST};
 use serde_json::value::RawValue;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     Answer,
@@ -32,8 +35,16 @@ const GROUPED_BYTES_MAX: usize = 1_024;
 /// The same as parameters: in hexadecimal, with room for punctuation and blanks.
 const GROUPED_PARAMS_BYTES_MAX: usize = 2 * GROUPED_BYTES_MAX + 64;
 
+/// Longest wait for admission behind more than a [`BURST`]. Addresses take turns, so only a client that floods waits this long.
+const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// The queue of transactions that wait to be admitted.
 pub(crate) type Admissions = Groups<Submission, Result<B256, RpcError>>;
+
+/// Returns the permits of the transactions that may wait longer than [`ADMISSION_TIMEOUT`].
+pub(crate) fn burst_permits() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(BURST))
+}
 
 /// A transaction that a client sent.
 pub(crate) struct Submission {
@@ -41,6 +52,10 @@ pub(crate) struct Submission {
     raw: Bytes,
     /// What is logged names the request.
     span: tracing::Span,
+    /// When the transaction has waited too long; `None` within a burst.
+    deadline: Option<Instant>,
+    /// One of [`burst_permits`].
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it. The hash, and the
@@ -69,12 +84,27 @@ pub(crate) async fn accept_all(
 ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
     let began = std::time::Instant::now();
     let (mut rooms, mut group) = (Vec::new(), Vec::new());
+    let mut deadline: Option<Instant> = None;
     for raw in raws {
         // Before a thread is woken for it, and before its signature is checked.
         let room = rpc.context.txpool.check_room(&raw);
         if room.is_ok() {
             let (call, span) = (rpc.clone(), tracing::Span::current());
-            group.push(Submission { call, raw, span });
+            // None after the first miss, or a later nonce could outlast an earlier one.
+            let permit = Arc::clone(&rpc.burst_permits)
+                .try_acquire_owned()
+                .ok()
+                .filter(|_| deadline.is_none());
+            if permit.is_none() {
+                deadline = Some(Instant::from_std(began) + ADMISSION_TIMEOUT);
+            }
+            group.push(Submission {
+                call,
+                raw,
+                span,
+                deadline,
+                _permit: permit,
+            });
         }
         rooms.push(room);
     }
@@ -96,7 +126,19 @@ pub(crate) async fn accept_all(
 
 /// Returns the answer to each transaction of a group. One write to the journal holds them all.
 pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
-    let pool = |Submission { call, raw, span }: &Submission| {
+    let pool = |submission: &Submission| {
+        let Submission {
+            call, raw, span, ..
+        } = submission;
+        // The pool may have filled during the wait.
+        let room = match submission
+            .deadline
+            .is_some_and(|deadline| deadline <= Instant::now())
+        {
+            true => call.context.txpool.check_priority(raw),
+            false => call.context.txpool.check_room(raw),
+        };
+        room.map_err(|error| declined(&error))?;
         call.call_deadline.check()?;
         span.in_scope(|| add_to_pool(call, raw))
     };

@@ -99,7 +99,7 @@ impl Default for JournalOptions {
 /// ([`size_of`]), so the pool's bytes are a bound for twice the live records; as many may wait to be
 /// admitted.
 pub const fn file_bytes_max(limits: &TxPoolLimits, options: &JournalOptions) -> usize {
-    2 * limits.max_bytes
+    2 * limits.grown_bytes()
         + 2 * format::INTERRUPTED_RECORD_BYTES * INTERRUPTED_MAX
         + options.floor_bytes
         + options.pending_bytes_max
@@ -445,7 +445,7 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
     }
     let mut seen = HashSet::new();
     // The newest first: if there are more than the pool can hold, those are kept.
-    let mut room = limits.max_bytes;
+    let mut room = limits.grown_bytes();
     for entry in parsed.entries.into_iter().rev() {
         match entry {
             Entry::Interrupted(noted) => recovered.interrupted.push(noted),

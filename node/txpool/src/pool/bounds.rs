@@ -8,7 +8,7 @@ use axolotl_ledger::Tx;
 use super::Pool;
 use crate::{
     dropped::DropReason,
-    limits::{Origin, SenderState},
+    limits::{BURST, Origin, SenderState},
     queue::{Pooled, Rank, TailKey, price},
     room::Room,
 };
@@ -28,6 +28,20 @@ pub(super) struct Sweep {
 }
 
 impl Pool {
+    /// Sizes the pool for blocks with this gas limit.
+    pub(crate) fn follow_gas_limit(&mut self, gas_limit: u64) {
+        let limits = self.configured.at_gas_limit(gas_limit);
+        self.places = limits.for_clients();
+        if limits.max_bytes > self.limits.max_bytes {
+            self.limits = limits;
+        }
+    }
+
+    /// Records that the block just applied held so many transactions. `now` is the age of the pool.
+    pub(crate) fn measure_throughput(&mut self, now: Duration, mined: usize) {
+        self.throughput.on_block(now, mined, self.executable);
+    }
+
     /// Returns the room for transactions of clients.
     pub(crate) fn room(&self) -> Room {
         // Executable ones are behind all others in the index.
@@ -37,8 +51,12 @@ impl Pool {
             seq: Reverse(u64::MAX),
             sender: Address::ZERO,
         };
+        let places = self
+            .places
+            .min(self.throughput.places.unwrap_or(usize::MAX));
         Room {
-            places: self.limits.for_clients(),
+            places,
+            shared_from: (places / 2).max(BURST).min(self.places / 2),
             executable: self.executable,
             queued: self.len() - self.executable,
             senders: self.senders.len(),

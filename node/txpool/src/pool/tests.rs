@@ -198,7 +198,7 @@ proptest! {
     fn the_pool_does_what_the_reference_does(steps in proptest::collection::vec(step(), 1..120)) {
         let limits = TxPoolLimits {
             max_count: 12,
-            max_bytes: 22_000,
+            max_bytes: 22_000, growth_bytes: 0,
             max_per_sender: 5,
             max_nonce_gap: 5,
         };

@@ -1,6 +1,8 @@
+use axolotl_common::limits::DEFAULT_GAS_LIMIT;
+
 use super::*;
 use crate::{
-    Added, TxPoolError,
+    Added, TxPoolError, TxPoolLimits,
     test_chain::GWEI,
     tests::{BASE_FEE, limits, rich, tx},
 };
@@ -62,4 +64,30 @@ fn only_old_transactions_behind_a_gap_expire() {
     pool.expire(3 * QUEUED_TTL);
     assert_eq!(pool.by_arrival(), [transfer(0, 0)]);
     assert_eq!(pool.stats().executable, 1);
+}
+
+#[test]
+fn the_room_follows_the_gas_limit_within_the_memory() {
+    let fixed = limits(16);
+    let growing = TxPoolLimits {
+        growth_bytes: 2 * fixed.max_bytes,
+        ..fixed
+    };
+    let [mut fixed, mut growing] = [fixed, growing].map(|limits| Pool::new(limits, BASE_FEE));
+    for (percent, places, max_count) in [
+        (50, 4, 16),
+        (100, 4, 16),
+        (200, 8, 32),
+        (900, 12, 48),
+        (100, 4, 48),
+    ] {
+        let gas_limit = DEFAULT_GAS_LIMIT * percent / 100;
+        growing.follow_gas_limit(gas_limit);
+        assert_eq!(
+            (growing.room().places, growing.limits.max_count),
+            (places, max_count)
+        );
+        fixed.follow_gas_limit(gas_limit);
+        assert_eq!(fixed.room().places, 4);
+    }
 }
