@@ -9,6 +9,7 @@ use axolotl_common::head_mark::HeadMark;
 use futures::future::join_all;
 
 use crate::{
+    admission,
     call::{Call, Kind},
     nodes::Node,
     outbox::{self, MAX_CALLS},
@@ -17,10 +18,12 @@ use crate::{
     submit::Submission,
 };
 
-/// Splits a batch, in order, into runs of transactions that can be forwarded together, and single other calls.
+/// Splits a batch, in order, into runs of transactions that can be forwarded together, and single other calls. Shed
+/// transactions do not end a run.
 pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<Vec<Call>> {
     let joins = |call: &Call| {
-        matches!(call.kind, Kind::Send(_))
+        matches!(call.kind, Kind::Send(_) | Kind::Shed)
+            && &*call.method == "eth_sendRawTransaction"
             && outbox::fits(call.id.as_deref(), &call.text)
             && is_allowed(call)
     };
@@ -31,7 +34,8 @@ pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<
     // A run is sent again after a lost answer. Two copies of a transaction could then both take "already known" for their
     // own success, and a transaction would be refused because of its own replacement.
     let takes = |run: &[Call], call: &Call| {
-        let is_new = || run.iter().all(|other| slot(other) != slot(call));
+        let is_new =
+            || call.kind == Kind::Shed || run.iter().all(|other| slot(other) != slot(call));
         run.len() < MAX_CALLS && joins(&run[0]) && joins(call) && is_new()
     };
     let mut runs: Vec<Vec<Call>> = Vec::new();
@@ -49,9 +53,23 @@ pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Re
     relay.rescued().await;
     let mut sending = Vec::new();
     for share in shares(relay, run) {
-        sending.push(share.send(relay, seen));
+        sending.push(async move {
+            let replies = share.send(relay, seen).await;
+            for (place, reply) in &replies {
+                admission::settle(&run[*place], reply);
+            }
+            replies
+        });
     }
     let mut replies: Vec<_> = join_all(sending).await.into_iter().flatten().collect();
+    for (place, call) in run.iter().enumerate() {
+        if call.kind == Kind::Shed {
+            replies.push((
+                place,
+                Reply::refused(call.id.as_deref(), &admission::full().into()),
+            ));
+        }
+    }
     replies.sort_unstable_by_key(|(place, _)| *place);
     let addressed = |(place, reply): (usize, Reply)| reply.addressed_to(run[place].id.as_deref());
     replies.into_iter().map(addressed).collect()
@@ -69,7 +87,7 @@ fn shares<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<Share<'a>> {
     let mut shares: Vec<Share<'a>> = Vec::new();
     for (place, call) in run.iter().enumerate() {
         let Kind::Send(sent) = &call.kind else {
-            unreachable!("a run of several calls holds only transactions");
+            continue;
         };
         let node = relay.nodes.for_account(&sent.sender).into_iter().next();
         let submission = Submission::new(relay, call.id.as_deref(), &call.text, sent);

@@ -2,6 +2,8 @@
 //!
 //! A body that cannot be read here is passed on as well: the node says what is wrong with it, as geth does.
 
+use std::sync::Arc;
+
 use alloy_consensus::{Transaction as _, TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::{Address, B256, Bytes as Data};
@@ -15,6 +17,8 @@ use axolotl_jsonrpc::{
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
+
+use crate::admission::Ticket;
 
 /// Most calls in a batch that is looked into, as at a node, which refuses larger ones.
 const MAX_BATCH: usize = 1_000;
@@ -36,9 +40,16 @@ pub(crate) enum Kind {
     Read,
     /// A search by address: not every node has the index.
     ByAddress,
-    /// `eth_sendRawTransaction`, readable.
+    /// A send before [admission](crate::admission), whose sender is not recovered yet.
+    Signed {
+        tx: Box<TxEnvelope>,
+        awaits_receipt: bool,
+    },
+    /// A send that is refused because of overload.
+    Shed,
+    /// `eth_sendRawTransaction`, admitted.
     Send(Sent),
-    /// `eth_sendRawTransactionSync`, readable.
+    /// `eth_sendRawTransactionSync`, admitted.
     SendAndWait(Sent),
     /// An unknown call that submits something, and so is not repeated.
     Once,
@@ -75,6 +86,8 @@ pub(crate) struct Call {
     /// Parameters as they were sent: `[]` where there are none.
     pub(crate) params: Box<str>,
     pub(crate) kind: Kind,
+    /// Held by an admitted send.
+    pub(crate) ticket: Option<Arc<Ticket>>,
 }
 
 impl Call {
@@ -87,6 +100,7 @@ impl Call {
             method: method.into(),
             kind: Kind::of(method, &params).unwrap_or(Kind::Read),
             params: params.into(),
+            ticket: None,
         }
     }
 
@@ -110,6 +124,7 @@ impl Call {
             id: id.map(Into::into),
             method,
             params: params.into(),
+            ticket: None,
             kind,
         }
     }
@@ -157,7 +172,13 @@ impl Kind {
             // A node of a later release may have it.
             return method.starts_with("eth_send").then_some(Self::Once);
         };
-        let sent = || Sent::read(&param::<Data>(params, 0)?);
+        let signed = |awaits_receipt| {
+            let tx = TxEnvelope::decode_2718_exact(&param::<Data>(params, 0)?).ok()?;
+            Some(Self::Signed {
+                tx: Box::new(tx),
+                awaits_receipt,
+            })
+        };
         let state = |block| match param::<&RawValue>(params, block).map(RawValue::get) {
             None | Some("null" | "\"latest\"" | "\"pending\"" | "\"safe\"" | "\"finalized\"") => {
                 Self::Read
@@ -169,8 +190,8 @@ impl Kind {
             Routing::State { block } => state(block),
             Routing::Replay => Self::History,
             Routing::AddressIndex => Self::ByAddress,
-            Routing::Send => Self::Send(sent()?),
-            Routing::SendAndWait => Self::SendAndWait(sent()?),
+            Routing::Send => signed(false)?,
+            Routing::SendAndWait => signed(true)?,
             Routing::Nonce if param(params, 1) != Some("pending") => state(1),
             Routing::Nonce | Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
             Routing::Fill => Self::OfAccount(param::<Unsigned>(params, 0)?.from),
@@ -182,6 +203,17 @@ impl Kind {
             Routing::Unsubscribe => Self::Unsubscribe,
             Routing::Signer => Self::Accounts,
         })
+    }
+
+    /// Recovers the sender of a [`Self::Signed`]. Any node can explain an invalid signature.
+    pub(crate) fn recover_sender(&mut self) {
+        if let Self::Signed { tx, awaits_receipt } = self {
+            *self = match Sent::recover(tx) {
+                Some(sent) if *awaits_receipt => Self::SendAndWait(sent),
+                Some(sent) => Self::Send(sent),
+                None => Self::Read,
+            };
+        }
     }
 
     /// Whether the call can be passed on together with others of its batch. `is_notified`: the client can subscribe.
@@ -204,7 +236,10 @@ impl Kind {
 impl Sent {
     /// Reads a raw transaction; `None` when no node would take it.
     pub(crate) fn read(raw: &[u8]) -> Option<Self> {
-        let envelope = TxEnvelope::decode_2718_exact(raw).ok()?;
+        Self::recover(&TxEnvelope::decode_2718_exact(raw).ok()?)
+    }
+
+    fn recover(envelope: &TxEnvelope) -> Option<Self> {
         Some(Self {
             hash: *envelope.tx_hash(),
             sender: envelope.recover_signer().ok()?,
@@ -239,11 +274,11 @@ impl Calls {
     }
 
     /// Returns the calls that could be read.
-    pub(crate) fn as_slice(&self) -> &[Call] {
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [Call] {
         match self {
-            Self::One(call) => std::slice::from_ref(call),
+            Self::One(call) => std::slice::from_mut(call),
             Self::Batch(calls) => calls,
-            Self::Unreadable => &[],
+            Self::Unreadable => &mut [],
         }
     }
 }
@@ -253,7 +288,9 @@ mod tests {
     use super::*;
 
     fn kind(method: &str, params: &str) -> Kind {
-        Kind::of(method, params).unwrap_or(Kind::Read)
+        let mut kind = Kind::of(method, params).unwrap_or(Kind::Read);
+        kind.recover_sender();
+        kind
     }
 
     #[test]

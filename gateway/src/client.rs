@@ -3,7 +3,7 @@
 use std::{
     path::Path,
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use axolotl_common::{
@@ -41,7 +41,9 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
 /// A node that does not answer within this is not called: together with the polling interval, a node that hangs is noticed after
 /// 1.5 s.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// An answer to a call excuses a probe that times out within this time. The next probe starts at once, so the 1.5 s still hold.
+const ANSWER_TTL: Duration = Duration::from_millis(500);
 /// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
@@ -115,6 +117,14 @@ async fn status(request: RequestBuilder) -> Result<(NodeStatus, usize), StatusEr
     Ok((answer.result, lanes.unwrap_or(0)))
 }
 
+/// Returns whether a node has just answered a call at this address.
+fn answers_at(node: &Node, address: &str) -> bool {
+    node.address().as_deref() == Some(address)
+        && node
+            .answered_at()
+            .is_some_and(|at| at.elapsed() < ANSWER_TTL)
+}
+
 /// Returns the text of a batch.
 fn batch_of(calls: &[Bytes]) -> Bytes {
     let members = calls.join(&b',');
@@ -158,6 +168,8 @@ pub(crate) enum Probe {
         head: HeadMark,
         is_ready: bool,
     },
+    /// Its status is late, but it answers calls.
+    Busy,
     /// It has this genesis, not the pinned one.
     OtherChain(Hash),
     /// None of its addresses gave a status; this is the error of the last one.
@@ -266,7 +278,12 @@ impl Client {
         };
         match reply.head.zip(self.genesis()) {
             Some((head, genesis)) if !head.is_of(&genesis) => Err(Silence::OtherChain),
-            _ => Ok(reply),
+            _ => {
+                if reply.status.is_success() {
+                    *node.answered_at() = Some(Instant::now());
+                }
+                Ok(reply)
+            }
         }
     }
 
@@ -312,6 +329,11 @@ impl Client {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
             let (status, lanes) = match status(self.post(address, body)).await {
                 Ok(answer) => answer,
+                Err(StatusError::Http(error))
+                    if error.is_timeout() && answers_at(node, address) =>
+                {
+                    return Probe::Busy;
+                }
                 Err(error) => {
                     outcome = Probe::Failed(error);
                     continue;

@@ -15,6 +15,7 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
         Calls::Unreadable => return None,
     };
     for call in &calls {
+        call.kind.clone().recover_sender();
         // Whatever the method is, clients send each kind of parameter to each reader.
         let _ = (typed_data::read(call), call.positional());
         let _ = Plan::of(call, Origin::at(Height(1 << 32)));

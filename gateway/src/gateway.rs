@@ -32,6 +32,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    admission::{self, Admission},
     batch,
     blocks::BlockReader,
     call::{Call, Calls, Kind},
@@ -93,6 +94,7 @@ pub(crate) struct Shared {
     pub(crate) warnings: watch::Sender<Vec<Warning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) closing: CancellationToken,
+    admission: Admission,
     filters: Filters<PoolFilter>,
     subscriptions: Subscriptions,
     accounts: Accounts,
@@ -156,6 +158,7 @@ impl Gateway {
             history: history.transpose()?,
             warnings: watch::Sender::default(),
             closing,
+            admission: Admission::new(),
             filters: Filters::default(),
             subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             accounts: Accounts::default(),
@@ -214,15 +217,24 @@ impl Gateway {
     }
 
     async fn answer_body(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
-        let calls = Calls::read(&body);
-        for call in calls.as_slice() {
+        let mut calls = Calls::read(&body);
+        let mut sends = Vec::new();
+        for call in calls.as_mut_slice() {
             if !matches!(call.kind, Kind::Invalid(_)) {
                 let is_allowed = self.access.allows(&caller.grant, &call.method);
                 caller.grant.count(is_allowed);
+                if is_allowed && matches!(call.kind, Kind::Signed { .. }) {
+                    sends.push(call);
+                }
             }
         }
+        if !sends.is_empty() {
+            self.admission
+                .admit(&self.relay, caller.client, sends)
+                .await;
+        }
         if caller.may_cache_nonces {
-            self.receipts.note_nonce_reads(calls.as_slice());
+            self.receipts.note_nonce_reads(calls.as_mut_slice());
         }
         match calls {
             // A node may find a method in it.
@@ -251,6 +263,12 @@ impl Gateway {
                         self.answer_one(&call, &caller, seen).await;
                     }
                     return Reply::nothing();
+                }
+                // Most requests end here under overload, so their members are not dispatched one by one.
+                if calls.iter().all(|call| call.kind == Kind::Shed) {
+                    let ids = calls.into_iter().filter_map(|call| call.id).collect();
+                    let refusal = Reply::refused(None, &admission::full().into());
+                    return refusal.addressed_to_all(ids).prefetch().await;
                 }
                 let is_read = |call: &Call| {
                     matches!(call.kind, Kind::Read | Kind::History)
@@ -347,9 +365,14 @@ impl Gateway {
             Kind::Pool => node_of(relay.sent().last_sender(Instant::now())),
             Kind::Transaction(hash) => node_of(relay.sent().sender(Instant::now(), hash)),
             Kind::Invalid(error) => return Err(error.clone().into()),
+            // Its method was not allowed when the request arrived.
+            Kind::Signed { .. } => return Err(not_allowed(call)),
+            Kind::Shed => return Err(admission::full().into()),
             Kind::Send(sent) => {
                 let submission = Submission::new(relay, id, &call.text, sent);
-                return Ok(submission.send(&seen, false).await);
+                let reply = submission.send(&seen, false).await;
+                admission::settle(call, &reply);
+                return Ok(reply);
             }
             Kind::SendAndWait(sent) => {
                 return Box::pin(self.receipts.send_and_wait(relay, call, sent, &seen)).await;

@@ -5,6 +5,7 @@
 //! ```text
 //! process, http, websocket, watch           entry points; `watch` polls registry and nodes
 //! gateway                                   dispatches each call
+//! admission                                 sheds transactions under overload
 //! submit, batch, receipts, nonce_cache      sends and their receipts
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! history                                   blocks below the origin, from a node of the old chain
@@ -30,6 +31,7 @@
 //! The gateway keeps no state that a second one would need: several may stand behind one address, where the head that a
 //! client has seen travels with it, as a header or cookie.
 
+mod admission;
 mod batch;
 mod blocks;
 mod call;

@@ -56,6 +56,7 @@ pub(crate) struct Node {
     is_ready: AtomicBool,
     /// Calls under way.
     calls: AtomicUsize,
+    answered_at: Mutex<Option<Instant>>,
 }
 
 impl Node {
@@ -71,6 +72,7 @@ impl Node {
             is_doubted: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
             calls: AtomicUsize::new(0),
+            answered_at: Mutex::default(),
         })
     }
 
@@ -124,6 +126,13 @@ impl Node {
     /// Whether the node has the whole chain: it has dropped no blocks, and has fetched those before it joined.
     pub(crate) fn holds_all(&self) -> bool {
         self.holds_all.load(Ordering::Relaxed)
+    }
+
+    /// Returns when the node last answered a call.
+    pub(crate) fn answered_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.answered_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a call until the guard is dropped.

@@ -14,7 +14,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::{client::Client, config::Config, gateway::Gateway, http, pin::Pin, watch::Watch};
 
-/// Fewest threads: recovering the senders of a large batch keeps one busy for tens of milliseconds.
+/// Fewest threads: parsing a large batch keeps one busy for tens of milliseconds.
 const MIN_THREADS: usize = 2;
 /// Longest idle time between requests, and time for the head of one: as long as a node has for an answer.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);

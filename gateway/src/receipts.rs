@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout_at};
 
 use crate::{
+    admission,
     blocks::BlockReader,
     call::{Call, Kind, Sent, request},
     nonce_cache::NonceReads,
@@ -117,7 +118,9 @@ impl Receipts {
         let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
         let text = request(id, "eth_sendRawTransaction", &json!([raw]));
         let submission = Submission::new(relay, Some(id), &text, sent);
-        submission.send(seen, false).await.successful()?;
+        let reply = submission.send(seen, false).await;
+        admission::settle(call, &reply);
+        reply.successful()?;
         let read = request(id, "eth_getTransactionReceipt", &json!([sent.hash]));
         // The transaction is accepted: a failed read must not look like a refusal.
         let is_receipt = |reply: &Reply| {

@@ -210,7 +210,10 @@ impl Relay {
 
                         // A single connection may break while the node is fine.
                         if !matches!(silence, Silence::Lost)
-                            && !matches!(self.client.probe(&node).await, Probe::Synced { .. })
+                            && !matches!(
+                                self.client.probe(&node).await,
+                                Probe::Synced { .. } | Probe::Busy
+                            )
                         {
                             self.lose(&node, GOSSIP_TIME).await;
                         }

@@ -84,6 +84,8 @@ struct Chain {
     merges: bool,
     /// Has set this transaction aside.
     set_aside: Option<B256>,
+    /// If set, it leaves probes unanswered, and counts them.
+    ignored_probes: Option<usize>,
 }
 
 /// A node that answers what the gateway asks.
@@ -153,6 +155,10 @@ async fn answer_body(
     headers: HeaderMap,
     Json(body): Json<Value>,
 ) -> Response {
+    if body["method"] == "axolotl_status" && chain.lock().unwrap().ignored_probes.is_some() {
+        *chain.lock().unwrap().ignored_probes.as_mut().unwrap() += 1;
+        return std::future::pending().await;
+    }
     let Value::Array(calls) = body else {
         let merges = chain.lock().unwrap().merges;
         let lanes = merges.then_some([(MERGED_HEADER, "1")]);
@@ -385,6 +391,21 @@ async fn reads_go_on_and_the_head_never_goes_back() {
     );
     assert_eq!(answers[1]["result"].as_array().unwrap().len(), 10);
     assert_eq!(answers[2]["result"], "0x1");
+}
+
+#[tokio::test]
+async fn a_late_probe_is_no_failure_while_the_node_answers_calls() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    node.chain().ignored_probes = Some(0);
+    let deadline = Instant::now() + SOON;
+    while node.chain().ignored_probes < Some(2) {
+        assert!(Instant::now() < deadline, "the node is not probed");
+        assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x1");
+    }
+    let lost = &client.gateway.relay.metrics.lost;
+    assert_eq!(lost.get(), 0);
+    until("the silent node is lost", || lost.get() == 1).await;
 }
 
 #[tokio::test]

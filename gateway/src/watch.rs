@@ -11,7 +11,7 @@ use futures::future::{OptionFuture, join, join_all};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
-    client::{CachedList, Probe},
+    client::{CachedList, Probe, STATUS_TIMEOUT},
     config::Config,
     gateway::Gateway,
     history::monitor,
@@ -89,6 +89,7 @@ impl Watch {
         let of_history = history.map(|history| monitor::spawn(history, self.gateway.relay.clone()));
         let mut alone_since = Some(Instant::now());
         loop {
+            let started = Instant::now();
             let mut warnings = self.poll().await;
             warnings.extend(self.save().await.err());
             warnings.extend(
@@ -105,6 +106,8 @@ impl Watch {
             nodes.review(Instant::now());
             alone_since = (nodes.count() == 0).then(|| alone_since.unwrap_or_else(Instant::now));
             let pause = match alone_since {
+                // A busy node may have hung since its last answer.
+                _ if started.elapsed() >= STATUS_TIMEOUT => Duration::ZERO,
                 Some(since) if since.elapsed() < HURRY => SHORT_INTERVAL,
                 _ => INTERVAL,
             };
@@ -225,6 +228,7 @@ async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
         // One that is ready no more is cut off from the others, with what it took last. It counts as lost until the next
         // probe, and serves reads from then on.
         Probe::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
+        Probe::Busy => {}
         Probe::Unavailable => relay.lose(node, GOSSIP_TIME).await,
         Probe::Failed(error) => {
             relay.lose(node, GOSSIP_TIME).await;

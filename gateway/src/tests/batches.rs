@@ -233,3 +233,45 @@ async fn a_request_that_hangs_holds_up_no_other_send() {
     let answered = tokio::time::timeout(SOON, concurrently(&client, &calls[1..])).await;
     assert_eq!(answered.unwrap(), json!(hashes[1..]));
 }
+
+#[tokio::test]
+async fn overload_sheds_new_transactions_but_no_resend() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (hashes, calls) = in_sequence(&client, 3).await;
+    let caller = Caller {
+        client: None,
+        subscriber: None,
+        may_cache_nonces: false,
+        grant: Default::default(),
+    };
+    let seen = client.gateway.newest(None);
+    let answer = |calls: &[Value]| {
+        client
+            .gateway
+            .answer(json!(calls).to_string().into(), caller.clone(), seen)
+    };
+    assert_eq!(send_at(&client, &calls[0], seen).await, json!(hashes[0]));
+
+    // Polled once, these batches are admitted and stay in flight.
+    let batch = vec![calls[1].clone(); 1_000];
+    let mut stalled = [(); 3].map(|()| Box::pin(answer(&batch)));
+    for request in &mut stalled {
+        assert!(request.now_or_never().is_none());
+    }
+    let full = "txpool is full";
+    for (sent, expected) in [
+        (vec![calls[1].clone(); 64], vec![full; 64]),
+        (calls.clone(), vec!["already known", full, full]),
+    ] {
+        let reply = answer(&sent).await;
+        let answers: Vec<Value> = serde_json::from_slice(reply.text().unwrap()).unwrap();
+        assert_eq!(
+            answers.iter().map(outcome).collect::<Value>(),
+            json!(expected)
+        );
+    }
+    assert_eq!(node.chain().pool, hashes[..1]);
+    drop(stalled);
+    assert_eq!(send_at(&client, &calls[1], seen).await, json!(hashes[1]));
+}
