@@ -18,7 +18,7 @@ use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
-use crate::admission::Ticket;
+use crate::ticket::Ticket;
 
 /// Most calls in a batch that is looked into, as at a node, which refuses larger ones.
 const MAX_BATCH: usize = 1_000;
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     Read,
     /// A search by address: not every node has the index.
     ByAddress,
-    /// A send before [admission](crate::admission), whose sender is not recovered yet.
+    /// A send before admission, whose sender is not recovered yet.
     Signed {
         tx: Box<TxEnvelope>,
         awaits_receipt: bool,

@@ -32,8 +32,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admission::{self, Admission},
-    batch,
+    admission, batch,
     blocks::BlockReader,
     call::{Call, Calls, Kind},
     client::Client,
@@ -47,6 +46,7 @@ use crate::{
     reply::{Refused, Reply},
     source::RemoteChain,
     submit::Submission,
+    ticket::SharedShedder,
     warnings::Warning,
 };
 
@@ -94,7 +94,7 @@ pub(crate) struct Shared {
     pub(crate) warnings: watch::Sender<Vec<Warning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) closing: CancellationToken,
-    admission: Admission,
+    shedder: SharedShedder,
     filters: Filters<PoolFilter>,
     subscriptions: Subscriptions,
     accounts: Accounts,
@@ -158,7 +158,7 @@ impl Gateway {
             history: history.transpose()?,
             warnings: watch::Sender::default(),
             closing,
-            admission: Admission::new(),
+            shedder: SharedShedder::new(),
             filters: Filters::default(),
             subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             accounts: Accounts::default(),
@@ -229,9 +229,7 @@ impl Gateway {
             }
         }
         if !sends.is_empty() {
-            self.admission
-                .admit(&self.relay, caller.client, sends)
-                .await;
+            admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
         }
         if caller.may_cache_nonces {
             self.receipts.note_nonce_reads(calls.as_mut_slice());

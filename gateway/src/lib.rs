@@ -5,7 +5,7 @@
 //! ```text
 //! process, http, websocket, watch           entry points; `watch` polls registry and nodes
 //! gateway                                   dispatches each call
-//! admission                                 sheds transactions under overload
+//! admission, shedder, ticket                sheds transactions under overload
 //! submit, batch, receipts, nonce_cache      sends and their receipts
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! history                                   blocks below the origin, from a node of the old chain
@@ -56,11 +56,13 @@ mod relay;
 mod reply;
 mod roster;
 mod sent;
+mod shedder;
 mod signable;
 mod source;
 mod submit;
 #[cfg(test)]
 mod tests;
+mod ticket;
 mod typed_data;
 mod warnings;
 mod watch;

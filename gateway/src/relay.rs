@@ -1,5 +1,7 @@
 //! Passes calls on to nodes, and to others when the first does not answer.
 
+mod resubmit;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Deref,
@@ -16,7 +18,6 @@ use axolotl_jsonrpc::{
 use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use futures::StreamExt;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -36,10 +37,6 @@ pub(crate) const NODE_WAIT: Duration = Duration::from_secs(5);
 const WHOLE_ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// Pause before the nodes are asked once more after none of them answered.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// Senders whose transactions are handed on at one time.
-const HANDED_AT_ONCE: usize = 16;
-/// Longest time for that, while questions for nonces wait.
-const HAND_ON_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which nodes may answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -453,24 +450,7 @@ impl Relay {
             handed_on = accepted.values().map(BTreeMap::len).sum::<usize>(),
             "node is not responding; failing over to other nodes"
         );
-        // In the order of their nonces: a busy node refuses what is behind a gap.
-        let hand_on = |(sender, calls): (Address, BTreeMap<u64, Bytes>)| async move {
-            for call in calls.into_values() {
-                for next in self.nodes.for_account(&sender) {
-                    let reply = self.call(&next, &call, &HeadMark::default()).await;
-                    // Any other refusal means that the transaction is known, or cannot be in a block any more.
-                    if reply.is_ok_and(|reply| !is_send_left_to_others(&reply)) {
-                        break;
-                    }
-                }
-            }
-        };
-        let accepted = futures::stream::iter(accepted);
-        let all = accepted.for_each_concurrent(HANDED_AT_ONCE, hand_on);
-        // The next node may hang as well, which is noticed only after this turn.
-        if timeout(HAND_ON_TIMEOUT, all).await.is_err() {
-            tracing::warn!(node = %node.place.name, "some of its transactions are waiting for it to return");
-        }
+        resubmit::start(self, node, accepted).await;
     }
 }
 

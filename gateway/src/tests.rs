@@ -84,6 +84,8 @@ struct Chain {
     merges: bool,
     /// Has set this transaction aside.
     set_aside: Option<B256>,
+    /// Has no room for so many more submissions.
+    full_for: usize,
     /// If set, it leaves probes unanswered, and counts them.
     ignored_probes: Option<usize>,
 }
@@ -228,6 +230,10 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
                 true if chain.mined_at.is_some() => error = refusal("nonce too low"),
                 true => error = refusal("already known"),
                 false if chain.set_aside == Some(hash) => error = refusal("set aside"),
+                false if chain.full_for > 0 => {
+                    chain.full_for -= 1;
+                    error = refusal("full");
+                }
                 false => chain.pool.push(hash),
             }
             if std::mem::take(&mut chain.loses_answer) {
@@ -498,6 +504,22 @@ async fn what_a_failed_node_accepted_is_known_before_the_next_nonce() {
         "the first came first, and each has a nonce of its own"
     );
     assert_eq!(client.gateway.relay.nodes.count(), 1);
+}
+
+#[tokio::test]
+async fn what_a_failed_node_accepted_waits_for_room_in_a_full_pool() {
+    let mut nodes = [Node::start(1), Node::start(1)];
+    let client = Client::before(&[&nodes[0], &nodes[1]]).await;
+    let hash = client.send().await;
+    nodes.sort_by_key(|node| node.chain().pool.len());
+    let [other, took] = nodes;
+    other.chain().full_for = 3;
+    took.fail().await;
+    until("it is resubmitted", || {
+        json!(other.chain().pool) == json!([hash])
+    })
+    .await;
+    assert_eq!(other.chain().full_for, 0);
 }
 
 #[tokio::test]

@@ -8,6 +8,8 @@ pub const STATE_NOT_HELD: &str = "state_not_held";
 pub const NO_ADDRESS_INDEX: &str = "no_address_index";
 /// The transaction is in the node's pool.
 pub const ALREADY_KNOWN: &str = "already_known";
+/// There is no room for the transaction now.
+pub const FULL: &str = "full";
 /// The node cannot write its journal. It may have gossiped the transaction nonetheless.
 pub const JOURNAL: &str = "journal";
 /// The transaction does not execute in time on this node.

@@ -450,7 +450,7 @@ fn layers_of_the_registry_core_import_downwards() {
 
 #[test]
 fn layers_of_the_gateway_import_downwards() {
-    let layers = "config call reply outbox merging nodes sent metrics pin warnings roster client relay submit batch signable \
+    let layers = "config shedder ticket call reply outbox merging nodes sent metrics pin warnings roster client relay admission submit batch signable \
                   typed_data dev pending blocks nonce_cache receipts history source gateway websocket watch http process fuzzing";
     check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
 }

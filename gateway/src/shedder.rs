@@ -10,7 +10,7 @@ use std::{
 use alloy_primitives::Address;
 
 /// The address of a client; `None` where it is unknown.
-pub(super) type ClientAddress = Option<IpAddr>;
+pub(crate) type ClientAddress = Option<IpAddr>;
 
 /// The target for the wait: as many transactions may be in flight as nodes accepted in the last such interval.
 const WINDOW: Duration = Duration::from_millis(250);
@@ -27,7 +27,7 @@ const NONCE_TTL: Duration = Duration::from_secs(3);
 
 /// How a transaction in flight ended.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Accepted,
     /// The node had no room for this sender's transaction.
     Full(Address),
@@ -37,7 +37,7 @@ pub(super) enum Outcome {
 
 /// Which transactions of a request pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pass {
+pub(crate) enum Pass {
     All,
     /// Those with a tip above this.
     Above(u128),
@@ -55,7 +55,7 @@ struct Window {
 
 /// The load on the nodes, as one gateway sees it. Map entries belong to transactions in flight, or expire.
 #[derive(Debug)]
-pub(super) struct Shedder {
+pub(crate) struct Shedder {
     in_flight: usize,
     by_client: HashMap<ClientAddress, usize>,
     limit: usize,
@@ -72,7 +72,7 @@ pub(super) struct Shedder {
 }
 
 impl Shedder {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             in_flight: 0,
             by_client: HashMap::new(),
@@ -105,7 +105,7 @@ impl Shedder {
     }
 
     /// Decides on a request with `count` transactions as a whole, so that a batch is not cut between two nonces.
-    pub(super) fn decide(&mut self, now: Instant, client: ClientAddress, count: usize) -> Pass {
+    pub(crate) fn decide(&mut self, now: Instant, client: ClientAddress, count: usize) -> Pass {
         self.advance(now);
         let backs_off = self.back_off.get_mut(&client).is_some_and(|(left, _)| {
             let before = *left;
@@ -135,14 +135,14 @@ impl Shedder {
     }
 
     /// Counts a transaction as in flight until [`Self::leave`].
-    pub(super) fn enter(&mut self, client: ClientAddress, tip: u128) {
+    pub(crate) fn enter(&mut self, client: ClientAddress, tip: u128) {
         self.in_flight += 1;
         *self.by_client.entry(client).or_default() += 1;
         self.window.lowest_tip = Some(self.window.lowest_tip.map_or(tip, |lowest| lowest.min(tip)));
     }
 
     /// Records a nonce and returns `true`, unless it skips one that was probably shed: no block could include it.
-    pub(super) fn follow_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
+    pub(crate) fn follow_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
         if self.excess == 0 {
             return true;
         }
@@ -154,7 +154,7 @@ impl Shedder {
         true
     }
 
-    pub(super) fn leave(&mut self, now: Instant, client: ClientAddress, outcome: Outcome) {
+    pub(crate) fn leave(&mut self, now: Instant, client: ClientAddress, outcome: Outcome) {
         self.advance(now);
         self.in_flight -= 1;
         let own = self

@@ -1,0 +1,76 @@
+//! Resubmits what a failed node has acknowledged to other nodes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use alloy_primitives::Address;
+use axolotl_common::head_mark::HeadMark;
+use axolotl_jsonrpc::reasons::FULL;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Relay, is_refused_for, is_send_left_to_others};
+use crate::nodes::Node;
+
+/// Senders whose transactions are resubmitted at one time.
+const SENDERS_AT_ONCE: usize = 16;
+/// Longest attempt. Requests for nonces wait for the first one, and the next node may hang as well.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter than a block, so that an attempt meets the room that each block makes.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Afterwards, the transactions are left to the journal of the failed node.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Calls by sender and nonce.
+type Backlog = BTreeMap<Address, BTreeMap<u64, Bytes>>;
+
+/// Makes one attempt, and continues in the background with the transactions that no node took.
+pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
+    attempt(relay, &mut backlog).await;
+    let (relay, node) = (relay.clone(), failed.place.name.clone());
+    tokio::spawn(async move {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        while !backlog.is_empty() {
+            if Instant::now() >= deadline {
+                tracing::warn!(%node, "some of its transactions are waiting for it to return");
+                return;
+            }
+            sleep(RETRY_INTERVAL).await;
+            attempt(&relay, &mut backlog).await;
+        }
+    });
+}
+
+async fn attempt(relay: &Relay, backlog: &mut Backlog) {
+    let mut senders = Vec::new();
+    for (sender, calls) in backlog.iter_mut() {
+        senders.push(send_in_order(relay, *sender, calls));
+    }
+    let all = stream::iter(senders)
+        .buffer_unordered(SENDERS_AT_ONCE)
+        .count();
+    // After a timeout, the rest is still in the backlog.
+    let _ = timeout(ATTEMPT_TIMEOUT, all).await;
+    backlog.retain(|_, calls| !calls.is_empty());
+}
+
+/// Stops at the first call that no node takes: a busy node refuses what is behind a gap.
+async fn send_in_order(relay: &Relay, sender: Address, calls: &mut BTreeMap<u64, Bytes>) {
+    while let Some(first) = calls.first_entry()
+        && send(relay, sender, first.get()).await
+    {
+        first.remove();
+    }
+}
+
+/// Returns whether a node has the transaction now, or says that no block can hold it any more.
+async fn send(relay: &Relay, sender: Address, call: &Bytes) -> bool {
+    for node in relay.nodes.for_account(&sender) {
+        if let Ok(reply) = relay.call(&node, call, &HeadMark::default()).await
+            && !is_send_left_to_others(&reply)
+        {
+            return !is_refused_for(&reply, &[FULL]);
+        }
+    }
+    false
+}

@@ -1,0 +1,58 @@
+//! Counts transactions as in flight for as long as their calls last.
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use crate::shedder::{ClientAddress, Outcome, Shedder};
+
+/// A handle of the gateway's [`Shedder`].
+#[derive(Clone, Debug)]
+pub(crate) struct SharedShedder(Arc<Mutex<Shedder>>);
+
+impl SharedShedder {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Shedder::new(Instant::now()))))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Shedder> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn enter(&self, client: ClientAddress, tip: u128) -> Ticket {
+        self.lock().enter(client, tip);
+        Ticket {
+            shedder: self.clone(),
+            client,
+            is_returned: AtomicBool::new(false),
+        }
+    }
+}
+
+/// Counts a transaction as in flight until it is released or dropped.
+#[derive(Debug)]
+pub(crate) struct Ticket {
+    shedder: SharedShedder,
+    client: ClientAddress,
+    is_returned: AtomicBool,
+}
+
+impl Ticket {
+    pub(crate) fn release(&self, outcome: Outcome) {
+        if !self.is_returned.swap(true, Relaxed) {
+            self.shedder
+                .lock()
+                .leave(Instant::now(), self.client, outcome);
+        }
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.release(Outcome::Failed);
+    }
+}
