@@ -64,6 +64,8 @@ pub(super) struct Book {
     pub(super) until_accepted: Latencies,
     /// From the moment a transaction was due until its block was seen.
     pub(super) until_final: Latencies,
+    /// From the moment a request was due until its block, its refusal or its timeout, whichever came first.
+    pub(super) until_outcome: Latencies,
 }
 
 /// Failed requests, counted by reason.
@@ -112,6 +114,7 @@ impl Book {
             refusals: Failures::default(),
             until_accepted: Latencies::default(),
             until_final: Latencies::default(),
+            until_outcome: Latencies::default(),
         }
     }
 
@@ -186,6 +189,10 @@ impl Book {
                 let sender = index % self.senders.len();
                 self.senders[sender].refused.insert(index);
                 self.refusals.add(error);
+                if let Some(due) = due {
+                    let latency = now.saturating_duration_since(due);
+                    self.until_outcome.record(latency);
+                }
             }
         }
     }
@@ -209,6 +216,9 @@ impl Book {
         if let Some(due) = due {
             let latency = now.saturating_duration_since(due);
             self.until_final.record(latency);
+            if state != State::Refused {
+                self.until_outcome.record(latency);
+            }
         }
     }
 
@@ -306,6 +316,22 @@ mod tests {
         let finalised = book.until_final.percentiles().unwrap();
         assert!((accepted.max - 10.0).abs() < 0.1, "{accepted:?}");
         assert!((finalised.max - 40.0).abs() < 0.1, "{finalised:?}");
+    }
+
+    #[test]
+    fn each_request_has_one_outcome() {
+        let (mut book, start) = (Book::new(2, 2), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        for sender in 0..2 {
+            book.take(sender, at(0));
+            book.answer(sender, Some(&refused("full")), at(5));
+        }
+        book.take(0, at(100));
+        book.answer(0, None, at(110));
+        book.include(0, at(140));
+        book.include(1, at(900));
+        let within = [4.0, 30.0, 50.0, 1e3].map(|ms| book.until_outcome.count_within(ms));
+        assert_eq!((within, book.offered), ([0, 2, 3, 3], 3));
     }
 
     #[test]

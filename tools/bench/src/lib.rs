@@ -138,6 +138,9 @@ pub struct LoadArgs {
     /// Transactions per HTTP request; they are due at the same time.
     #[arg(long, default_value = "1", value_parser = options::count, value_name = "N")]
     pub batch: NonZeroUsize,
+    /// Most concurrent requests with transactions to one address; at this limit an open loop falls behind its schedule.
+    #[arg(long, default_value = "256", value_parser = options::count, value_name = "N")]
+    pub connections: NonZeroUsize,
     /// Send transactions and reads over WebSocket rather than by HTTP requests.
     #[arg(long)]
     pub websocket: bool,

@@ -14,9 +14,6 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use super::{book::Book, plan::Plan, reads::Reads, sockets::Sockets};
 
-/// Most requests under way at one node. When the limit is reached the loop waits, which shows in the
-/// latencies of what is due meanwhile.
-pub(super) const MAX_IN_FLIGHT: usize = 256;
 /// Pause of a sender of a closed loop after a refusal.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 /// Most by which the runtime's timer is late on an idle machine.
@@ -158,15 +155,16 @@ pub(super) struct Load {
     included: Vec<Notify>,
     /// Notified after each block with transactions of the plan, and after each answer that leaves nothing open.
     pub(super) changed: Notify,
-    /// Bounds the requests at each node.
+    /// Bounds the requests at each node. The wait for a permit shows in the latencies of what is due meanwhile.
     gates: Vec<Arc<Semaphore>>,
 }
 
 impl Load {
     /// Returns the load of a plan, not started.
-    pub(super) fn new(targets: Vec<Target>, plan: Plan, batch: usize) -> Self {
+    pub(super) fn new(targets: Vec<Target>, plan: Plan, batch: usize, connections: usize) -> Self {
         let senders = plan.senders.len();
-        let gate = |_: &Target| Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+        let permits = connections.min(Semaphore::MAX_PERMITS);
+        let gate = |_: &Target| Arc::new(Semaphore::new(permits));
         Self {
             book: Mutex::new(Book::new(plan.transactions.len(), senders)),
             included: (0..senders.div_ceil(batch))

@@ -17,9 +17,12 @@ use tokio::sync::Semaphore;
 use super::{
     book::Failures,
     latency::{Latencies, Percentiles},
-    load::{Load, MAX_IN_FLIGHT, Schedule, Stop, error_of, stopped},
+    load::{Load, Schedule, Stop, error_of, stopped},
     workload::Scene,
 };
+
+/// Most reads under way. At this limit the open loop waits, which shows in the latencies.
+const MAX_IN_FLIGHT: usize = 256;
 
 /// The methods that take turns.
 const METHODS: [&str; 4] = [

@@ -76,6 +76,8 @@ pub struct Report {
     pub accepted_ms: Option<Percentiles>,
     /// From the moment a transaction was due until its block was seen, milliseconds.
     pub final_ms: Option<Percentiles>,
+    /// From the moment a request was due until its block, its refusal or its timeout, milliseconds.
+    pub outcome_ms: Option<Percentiles>,
     /// Reads that were mixed in.
     pub reads: Option<ReadReport>,
     /// WebSocket clients that were connected meanwhile.
@@ -251,6 +253,9 @@ impl Report {
         let mut rows = Vec::new();
         rows.extend(percentiles("accepted", self.accepted_ms));
         rows.extend(percentiles("final", self.final_ms));
+        if !self.refusals.is_empty() {
+            rows.extend(percentiles("final or refused", self.outcome_ms));
+        }
         for (method, latencies) in self.reads.iter().flat_map(|reads| &reads.latency_ms) {
             rows.extend(percentiles(method, Some(*latencies)));
         }

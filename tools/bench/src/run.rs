@@ -180,9 +180,7 @@ impl System {
         let plan = Plan::prepare(&mut self.treasury, &self.scene, senders, count, &show).await?;
         progress.finish_and_clear();
 
-        if args.websocket {
-            raise_open_files();
-        }
+        raise_open_files();
         let target = |endpoint: &Endpoint| match args.websocket {
             true => Ok(Target::websocket(endpoint, CALL_TIMEOUT)),
             false => Target::new(endpoint, CALL_TIMEOUT),
@@ -192,7 +190,7 @@ impl System {
             .iter()
             .map(target)
             .collect::<Result<_, _>>()?;
-        let load = Arc::new(Load::new(targets, plan, batch));
+        let load = Arc::new(Load::new(targets, plan, batch, args.connections.get()));
         let reads = Arc::new(Reads::new(self.scene.clone()));
         let arrivals = Arc::new(Arrivals::default());
         let subscribers = match args.subscribers {
@@ -312,6 +310,7 @@ impl System {
             of_signature_limit: finalised_per_s / self.limit.transactions_per_s,
             accepted_ms: book.until_accepted.percentiles(),
             final_ms: book.until_final.percentiles(),
+            outcome_ms: book.until_outcome.percentiles(),
             reads: reads.report(),
             subscribers,
             blocks: blocks.count,

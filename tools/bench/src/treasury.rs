@@ -15,6 +15,8 @@ use serde_json::json;
 /// Most transactions of one payer in the pool at a time. With all development accounts, 160 of the largest (16 KiB of
 /// JSON) stay below the 5 MiB that a node reads in one request.
 const WINDOW: usize = 16;
+/// The same for plain transfers, which are small: 640 fit into one batch and into one block of the default gas limit.
+const TRANSFER_WINDOW: usize = 64;
 /// Timeout for the receipts of one window.
 const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which receipts are asked for.
@@ -159,12 +161,16 @@ impl Treasury {
     /// When nobody can pay for one, or one is refused, fails or is not final in time.
     pub(super) async fn send(&mut self, actions: Vec<Action>) -> anyhow::Result<Vec<Address>> {
         let mut created = Vec::with_capacity(actions.len());
+        let per_payer = match actions.iter().all(|action| action.input.is_empty()) {
+            true => TRANSFER_WINDOW,
+            false => WINDOW,
+        };
         let mut waiting = actions.into_iter().peekable();
         while let Some(next) = waiting.peek() {
             let cost = next.max_cost(self.fees);
             let mut window = Vec::new();
             for payer in &mut self.payers {
-                for _ in 0..WINDOW {
+                for _ in 0..per_payer {
                     let affordable = |action: &Action| action.max_cost(self.fees) <= payer.balance;
                     let Some(action) = waiting.next_if(affordable) else {
                         break;

@@ -21,7 +21,7 @@ fn load(count: usize, senders: u8, batch: usize) -> Load {
         let (url, token) = (url.to_owned(), None);
         Target::new(&Endpoint { url, token }, Duration::from_secs(1)).unwrap()
     };
-    Load::new(["http://a", "http://b"].map(target).into(), plan, batch)
+    Load::new(["http://a", "http://b"].map(target).into(), plan, batch, 1)
 }
 
 #[test]
