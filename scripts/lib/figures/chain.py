@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -12,6 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from pathlib import Path
+from statistics import mean
 from typing import Any
 
 from .client import TIMEOUT_S, MeasurementError, batch, call, require, until
@@ -23,15 +25,33 @@ TRANSFER = {"to": SENDER, "gas": hex(21_000)}
 RECEIPT_POLL_S = 0.005
 
 
-@dataclass
-class Chain:
-    directory: Path
+@dataclass(frozen=True)
+class Options:
     # The program that generates load, whichever runs the chain.
     driver: Path
     scale: float
-    nonce: int = 0
+    # The size of a large state, and where such states are kept.
+    accounts: int
+    cache: Path
+
+
+@dataclass
+class Chain:
+    directory: Path
+    options: Options
+    # The figures of this part's first sample, which is the baseline's if there is one. Empty in that run itself.
+    reference: dict[str, float]
+    nonces: dict[str, int] = field(default_factory=dict)
     # Saved with the sample.
     details: list[Any] = field(default_factory=list)
+
+    @property
+    def scale(self) -> float:
+        return self.options.scale
+
+    @property
+    def program(self) -> Path:
+        return self.directory / "axolotl"
 
     @property
     def home(self) -> Path:
@@ -45,21 +65,24 @@ class Chain:
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
 
-    def run(self, *arguments: object, program: Path | None = None, settings: dict[str, str] | None = None) -> str:
-        command = [str(word) for word in (program or self.directory / "axolotl", *arguments)]
+    def run(self, *arguments: object, program: Path | None = None, settings: dict[str, str] | None = None, report_suffices: bool = False) -> str:
+        command = [str(word) for word in (program or self.program, *arguments)]
         done = subprocess.run(command, cwd=self.directory, env=self.environment | (settings or {}), stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, check=False)
-        require(done.returncode == 0, f"axolotl {' '.join(command[1:])}: {done.stderr}{done.stdout}")
+        require(done.returncode == 0 or (report_suffices and done.stdout), f"axolotl {' '.join(command[1:])}: {done.stderr}{done.stdout}")
         return done.stdout
 
-    def start(self, *arguments: object, settings: dict[str, str] | None = None, origin: int = 0) -> None:
+    def start(self, *arguments: object, settings: dict[str, str] | None = None, origin: int = 0,
+              edit: Callable[[Any], None] | None = None) -> None:
         """Continues the chain in the home, or else starts one from the program's default template."""
         if not self.home.exists():
             template = json.loads(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
             if origin:
                 template |= {"number": hex(origin), "parentHash": "0x" + "01" * 32}
+            if edit:
+                edit(template)
             (self.directory / "template.json").write_text(json.dumps(template))
-            self.nonce = 0
+            self.nonces.clear()
             arguments += ("--genesis", "template.json")
         self.run("up", "--detach", "--silent", "--timeout", "10m", *arguments, settings=settings)
         self.wait("the validators and spares", is_settled)
@@ -105,16 +128,20 @@ class Chain:
         until("the processes to exit", is_gone)
         shutil.rmtree(self.home, ignore_errors=True)
 
-    def bench(self, seconds: float, *arguments: object) -> Any:
-        """Returns the report of a load. Fails if an accepted transaction does not become final."""
-        report = json.loads(self.run(*BENCH, "--duration", f"{round(1000 * seconds)}ms", *arguments, program=self.driver))
+    def bench(self, seconds: float, *arguments: object, may_lose: bool = False) -> Any:
+        """Returns the report of a load. Fails if an accepted transaction does not become final, unless the caller reports those."""
+        command = (*BENCH, "--duration", f"{round(1000 * seconds)}ms", *arguments)
+        report = json.loads(self.run(*command, program=self.options.driver, report_suffices=may_lose))
+        require("finalised" in report, f"the load failed: {report}")
         self.details.append(report)
         require(report["finalised"], f"no transaction was accepted: {report['refusals']}")
+        require(not report["receipts_bad"], "receipts are missing, or show a failure")
         return report
 
     def disk_usage(self) -> list[Any]:
         """Returns the report of each node of a stopped chain."""
-        reports = [json.loads(self.run("bench", "disk", data, "--json", program=self.driver)) for data in self.home.glob("nodes/*/data")]
+        reports = [json.loads(self.run("bench", "disk", data, "--json", program=self.options.driver))
+                   for data in self.home.glob("nodes/*/data")]
         self.details += reports
         return reports
 
@@ -127,7 +154,7 @@ class Chain:
             return int(block["number"], 16) > before and any(sent["from"] not in funders for sent in block["transactions"])
 
         before, funders = height(), [account.lower() for account in call("eth_accounts")]
-        command = [str(self.driver), *BENCH, "--senders", "10", "--rate", str(rate), "--duration", f"{most_seconds:.0f}s"]
+        command = [str(self.options.driver), *BENCH, "--senders", "10", "--rate", str(rate), "--duration", f"{most_seconds:.0f}s"]
         with subprocess.Popen(command, env=self.environment, stdout=subprocess.DEVNULL) as bench:
             try:
                 until("the load", has_started)
@@ -136,19 +163,19 @@ class Chain:
             finally:
                 bench.kill()
 
-    def sign(self, transactions: list[dict[str, str]]) -> list[str]:
-        common = {"from": SENDER, "maxFeePerGas": hex(10**12), "maxPriorityFeePerGas": "0x1"}
-        filled = [common | fields | {"nonce": hex(nonce)} for nonce, fields in enumerate(transactions, self.nonce)]
-        self.nonce += len(filled)
+    def sign(self, transactions: list[dict[str, str]], sender: str = SENDER) -> list[str]:
+        common = {"from": sender, "maxFeePerGas": hex(10**12), "maxPriorityFeePerGas": "0x1"}
+        filled = [common | fields | {"nonce": hex(nonce)} for nonce, fields in enumerate(transactions, self.nonces.setdefault(sender, 0))]
+        self.nonces[sender] += len(filled)
         return [signed["raw"] for signed in batch("eth_signTransaction", filled)]
 
 
 @contextmanager
-def new_chain(program: Path, driver: Path, scale: float) -> Iterator[Chain]:
+def new_chain(program: Path, options: Options, reference: dict[str, float]) -> Iterator[Chain]:
     with tempfile.TemporaryDirectory() as directory:
-        chain = Chain(Path(directory).resolve(), driver, scale)
+        chain = Chain(Path(directory).resolve(), options, reference)
         # A copy shares no pages with the load generator, which would lower the PSS of one side only.
-        with open(shutil.copy(program, chain.directory / "axolotl"), "rb") as copy:
+        with open(shutil.copy(program, chain.program), "rb") as copy:
             os.fsync(copy)
         try:
             yield chain
@@ -156,12 +183,23 @@ def new_chain(program: Path, driver: Path, scale: float) -> Iterator[Chain]:
             chain.destroy()
 
 
+def get(port: int, path: str) -> str:
+    with closing(HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as server:
+        server.request("GET", path)
+        answer = server.getresponse()
+        require(answer.status == 200, f"{path} at port {port} answered {answer.status}")
+        return answer.read().decode()
+
+
 def status() -> Any:
-    with closing(HTTPConnection("127.0.0.1", 9090, timeout=TIMEOUT_S)) as registry:
-        registry.request("GET", "/status")
-        answer = registry.getresponse()
-        require(answer.status == 200, f"the registry answered {answer.status}")
-        return json.load(answer)
+    return json.loads(get(9090, "/status"))
+
+
+def metric(port: int, name: str) -> float:
+    """Returns the mean of a metric's series."""
+    values = re.findall(rf"^axolotl_{name}(?:{{.*}})? (\S+)", get(port, "/metrics"), re.MULTILINE)
+    require(values, f"port {port} has no metric {name}")
+    return mean(map(float, values))
 
 
 def is_settled() -> bool:
@@ -197,6 +235,11 @@ def cpu_seconds(pids: list[int]) -> float:
 
 def pss_mb(pids: list[int]) -> dict[int, float]:
     return {pid: int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) * 1024 / 1e6 for pid in pids}
+
+
+def io_bytes(pids: list[int], counter: str) -> float:
+    """Returns the mean of a counter of proc_pid_io(5)."""
+    return mean(int(Path(f"/proc/{pid}/io").read_text().split(f"\n{counter}:")[1].split()[0]) for pid in pids)
 
 
 def traffic_bytes() -> int:

@@ -11,7 +11,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
@@ -20,7 +20,10 @@ from .chain import (
     TRANSFER,
     Chain,
     cpu_seconds,
+    get,
     height,
+    io_bytes,
+    metric,
     pss_mb,
     receipt,
     status,
@@ -28,7 +31,18 @@ from .chain import (
     transact,
     voters,
 )
-from .client import Connection, batch, call, calls_per_second, require, until
+from .client import (
+    GATEWAY,
+    Connection,
+    MeasurementError,
+    batch,
+    call,
+    calls_per_second,
+    require,
+    until,
+)
+from .delay import peer_round_trip
+from .large_state import account, start_large
 from .migration import migration
 
 Figures = Iterator[tuple[str, float]]
@@ -46,6 +60,14 @@ PAUSED_S = 0.2
 AFTER_START_S = 5
 # A recovery counts only validators that have been connected for this long.
 HOLD_DOWN_S = 10
+NODE1_HTTP_PORT = 8080
+SATURATED = "Saturated, transfers a second"
+# Creates a contract that passes its call data to the P-256 precompile until its gas is nearly used up:
+# CALLDATASIZE PUSH0 PUSH0 CALLDATACOPY JUMPDEST PUSH0 PUSH0 CALLDATASIZE PUSH0 PUSH2 256 GAS STATICCALL POP PUSH2 10000 GAS GT PUSH1 4 JUMPI
+SLOW_CONTRACT = "0x76" + "365f5f375b5f5f365f6101005afa506127105a11600457" + "5f5260176009f3"
+# Hash, r, s and the curve's generator as the key: the signature is wrong, but only a whole verification shows that.
+SLOW_INPUT = ("0x" + "5a" * 32 + "6b" * 32 + "7c" * 32 + "6b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296"
+              "4fe342e2fe1a7f9b8ee7eb4a7c0f9e162bce33576b315ececbb6406837bf51f5")
 
 
 def rest(chain: Chain) -> Figures:
@@ -122,17 +144,24 @@ def saturate(chain: Chain, seconds: float, *arguments: object) -> Any:
     return chain.bench(max(1, seconds * chain.scale), "--in-flight", min(2000, chain.scaled(2000)), *arguments)
 
 
+def with_memory(chain: Chain, run: Callable[[], Any], interval_s: float) -> tuple[Any, list[dict[int, float]]]:
+    """Returns the report of a load, and samples of each process's PSS during it."""
+    pids = chain.pids()
+    memory = [pss_mb(pids)]
+    with ThreadPoolExecutor() as pool:
+        load = pool.submit(run)
+        while wait([load], interval_s).not_done:
+            memory.append(pss_mb(pids))
+    return load.result(), memory
+
+
 def transfers(chain: Chain) -> Figures:
     """saturated transfers a second, and the memory of all processes"""
     chain.start()
-    pids, nodes, registry = chain.pids(), voters(), chain.pid_with("serve")
-    memory = [pss_mb(pids)]
-    with ThreadPoolExecutor() as pool:
-        load = pool.submit(saturate, chain, 6)
-        while wait([load], 1).not_done:
-            memory.append(pss_mb(pids))
-    yield "Saturated, transfers a second", load.result()["finalised_per_s"]
-    yield "Saturated, finality p50, ms", load.result()["final_ms"]["p50"]
+    nodes, registry = voters(), chain.pid_with("serve")
+    report, memory = with_memory(chain, lambda: saturate(chain, 6), 1)
+    yield SATURATED, report["finalised_per_s"]
+    yield "Saturated, finality p50, ms", report["final_ms"]["p50"]
     yield "Saturated, peak PSS of all processes, MB", max(sum(sample.values()) for sample in memory)
     yield "Saturated, peak PSS of a node, MB", max(sample[node] for sample in memory for node in nodes)
     yield "Saturated, peak PSS of the registry, MB", max(sample[registry] for sample in memory)
@@ -312,6 +341,136 @@ def state(chain: Chain) -> Figures:
         chain.run("down")
 
 
+def restart_node1(chain: Chain) -> float:
+    """Kills a node, and returns the seconds until it votes at the chain's height again."""
+    def is_back() -> bool:
+        with suppress(OSError, MeasurementError):
+            own = json.loads(get(NODE1_HTTP_PORT, "/status"))
+            return bool(own.get("voting") and own["height"] >= head)
+        return False
+
+    head = height()
+    began = end([status()["nodes"]["node1"]["runtime"]["pid"]], signal.SIGKILL)
+    chain.wait("the killed node", is_back)
+    return time.monotonic() - began
+
+
+def grown(chain: Chain) -> Figures:
+    """transfers to random ones of a million accounts: saturated, then 60 % of that for 150 s, then a crash"""
+    def counters() -> list[float]:
+        events = ("chain_checkpoint_seconds_count", "consensus_late_rounds_total")
+        return [io_bytes(nodes, "wchar"), io_bytes(nodes, "write_bytes"), *(metric(NODE1_HTTP_PORT, name) for name in events)]
+
+    start_large(chain)
+    require(call("eth_getBalance", account(chain.options.accounts - 1), "latest") == "0x1", "the accounts are missing")
+    nodes, workload = voters(), ("--workload", "transfer-random", "--holders", chain.options.accounts)
+    in_flight = min(2000, chain.scaled(20_000))
+    report, memory = with_memory(chain, lambda: chain.bench(max(2, 20 * chain.scale), "--in-flight", in_flight, *workload), 3)
+    yield SATURATED, report["finalised_per_s"]
+    yield "Saturated, transfers a block", report["finalised"] / report["blocks"]
+
+    rate = max(1, round(0.6 * chain.reference.get(SATURATED, report["finalised_per_s"])))
+    before = counters()
+    report, more = with_memory(chain, lambda: chain.bench(150 * chain.scale, "--rate", rate, *workload, may_lose=True), 3)
+    written, stored, checkpoints, late_rounds = (new - old for new, old in zip(counters(), before, strict=True))
+    chain.details.append(get(NODE1_HTTP_PORT, "/metrics"))
+    yield from open_loop("Steady", report)
+    yield "Steady, transfers a block", report["finalised"] / report["blocks"]
+    yield "Steady, checkpoints of a node", checkpoints
+    yield "Steady, late rounds", late_rounds
+    yield "Written by a node (wchar), bytes a transfer", written / report["finalised"]
+    yield "Written by a node (write_bytes), bytes a transfer", stored / report["finalised"]
+    yield "Peak PSS of all processes, MB", max(sum(sample.values()) for sample in memory + more)
+    yield "Peak PSS of a node, MB", max(sample[node] for sample in memory + more for node in nodes)
+    yield "Node killed, until it votes again, s", restart_node1(chain)
+
+
+def open_loop(name: str, report: Any) -> Figures:
+    yield f"{name}, scheduled a second", report["pace"]["rate"]
+    yield f"{name}, offered a second", report["offered_per_s"]
+    yield f"{name}, final a second", report["finalised_per_s"]
+    for percentile in ("p50", "p99"):
+        yield f"{name}, finality {percentile}, ms", report["final_ms"][percentile]
+    yield f"{name}, refused or timed out", sum(report["refusals"].values())
+    yield f"{name}, accepted but not final", report["accepted"] - report["finalised"]
+
+
+def overload(chain: Chain) -> Figures:
+    """three times the saturated rate for 20 s, in batches of 64"""
+    chain.start()
+    saturated = chain.bench(max(2, 5 * chain.scale), "--in-flight", min(2048, chain.scaled(20_480)), "--batch", 64)["finalised_per_s"]
+    yield SATURATED, saturated
+    rate = max(1, round(3 * chain.reference.get(SATURATED, saturated)))
+    # A sender has a turn each second. There are connections for all that is due within the driver's timeout of 10 s.
+    report = chain.bench(max(1, 20 * chain.scale), "--rate", rate, "--batch", 64, "--senders", min(rate, 9984), "--connections", rate,
+                         may_lose=True)
+    yield from open_loop("Overloaded", report)
+    yield "Until a receipt, refusal or timeout, p99, ms", report["outcome_ms"]["p99"]
+    yield "Longest delay of the load generator, ms", report["late_ms_max"]
+    refusals = dict(report["refusals"])
+    for code in ("full", "sender_limit"):
+        yield f"Refused as `{code}`", refusals.pop(code, 0)
+    yield "Timeouts and other errors", sum(refusals.values())
+    yield "Gateway failovers", metric(GATEWAY[1], "gateway_lost_nodes_total")
+    yield "Calls retried on another node", metric(GATEWAY[1], "gateway_repeated_calls_total")
+
+
+def distant_recipe(template: Any) -> None:
+    """Applies the manual's settings for distant validators."""
+    template["gasLimit"] = hex(63_000_000)
+    template["axolotl"]["timing"]["proposeMs"] = 1600
+
+
+def largest_block(chain: Chain, senders: list[str]) -> int:
+    """Makes 3,000 transfers executable at once, which two cores cannot admit within one height. Returns the most in one block."""
+    payments = [TRANSFER | {"to": account(number), "value": "0x1"} for number in range(max(2, min(300, chain.scaled(300))))]
+    signed = [chain.sign(payments, sender) for sender in senders]
+    last = [batch("eth_sendRawTransaction", raws[1:])[-1] for raws in signed]
+    # For the gossip to reach every validator.
+    time.sleep(min(2, 2 * chain.scale))
+    first = height()
+    batch("eth_sendRawTransaction", [raws[0] for raws in signed])
+    numbers = range(first, max(int(receipt(sent)["blockNumber"], 16) for sent in last) + 1)
+    return max(int(count, 16) for count in batch("eth_getBlockTransactionCountByNumber", [hex(number) for number in numbers]))
+
+
+def hostile_waits(chain: Chain, attacker: str) -> list[float]:
+    """Returns how long transfers that outbid a backlog of slow calls wait for their receipts. The calls fill a block of the recipe."""
+    [raw] = chain.sign([{"data": SLOW_CONTRACT, "gas": hex(200_000)}], attacker)
+    slow = {"to": transact(raw)["contractAddress"], "data": SLOW_INPUT, "gas": hex(500_000), "maxPriorityFeePerGas": "0x0"}
+    last = batch("eth_sendRawTransaction", chain.sign([slow] * min(1000, chain.scaled(126)), attacker))[-1]
+    waits = []
+
+    def has_ended() -> object:
+        waits.append(receipt_wait(chain))
+        return call("eth_getTransactionReceipt", last)
+
+    chain.wait("the slow calls", has_ended)
+    require(int(receipt(last)["gasUsed"], 16) > 480_000, "the slow calls did not use their gas")
+    return waits
+
+
+def distant(chain: Chain) -> Figures:
+    """a round trip of 100 ms between validators, by default and with the manual's recipe; needs /dev/net/tun"""
+    for name, edit in [("Default", None), ("Recipe", distant_recipe)]:
+        with peer_round_trip(0.1):
+            chain.start(edit=edit)
+            senders = [sender.lower() for sender in call("eth_accounts")]
+            began = time.monotonic()
+            with socket.create_connection(("127.0.0.1", 50051), 5):
+                yield f"{name}, round trip, ms", 1000 * (time.monotonic() - began)
+            yield f"{name}, backlog, most transfers in a block", largest_block(chain, senders)
+            before = metric(NODE1_HTTP_PORT, "consensus_late_rounds_total")
+            waits = hostile_waits(chain, senders[0])
+            yield f"{name}, hostile load, median wait for a receipt, s", median(waits)
+            yield f"{name}, hostile load, longest wait for a receipt, s", max(waits)
+            yield f"{name}, hostile load, late rounds", metric(NODE1_HTTP_PORT, "consensus_late_rounds_total") - before
+            report = chain.bench(max(1, 6 * chain.scale), "--in-flight", min(4032, chain.scaled(4032)), "--batch", 64)
+            yield f"{name}, saturated, transfers a second", report["finalised_per_s"]
+            yield f"{name}, saturated, most transfers in a block", report["transactions_in_block_max"]
+            chain.destroy()
+
+
 def backup(chain: Chain) -> Figures:
     """cost of the continuous backup, receipts lost with the site, and the time to restore"""
     archive, password = chain.directory / "archive", chain.directory / "password"
@@ -343,7 +502,7 @@ def backup(chain: Chain) -> Figures:
 def upgrade(chain: Chain) -> Figures:
     """the longest wait for a receipt in a rolling upgrade to this program, also from that of --baseline"""
     chain.start()
-    release = shutil.copy(chain.driver, chain.directory / "axolotl-next")
+    release = shutil.copy(chain.options.driver, chain.directory / "axolotl-next")
     # The registry tells releases apart by their bytes.
     with open(release, "ab") as file:
         file.write(b"\n")
@@ -364,6 +523,6 @@ def upgrade(chain: Chain) -> Figures:
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, reads, transfers, rest, failover, disk, origin, finality, contracts, validators, recovery, hang, state,
-                 backup, upgrade, migration)
+                 grown, overload, distant, backup, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]
