@@ -37,7 +37,8 @@ impl Chain {
             carries || block.proof().map_or(true, |proof| proof.record().is_some())
         };
         let _oldest_moves = lock(&self.inner.oldest_moves);
-        let checkpoint = lock(&self.inner.checkpointer).height();
+        // Not one that is still being written: after a crash, its blocks are replayed.
+        let checkpoint = self.inner.layers.base().height();
         let served = lock(&self.inner.served).lowest(Instant::now());
         let needed = served.map_or(needed, |served| served.min(needed));
         let bound = bound(self.head().height(), checkpoint, keep, needed);
