@@ -317,6 +317,8 @@ impl Inner {
             lock(&self.cache).remove(height);
         }
         self.blocks.sync()?;
+        // The store has one writer at a time.
+        lock(&self.checkpointer).hurry();
         at_low_priority(|| store.add_index(&index))??;
         // A checkpoint under way takes its view afterwards, or has taken its place.
         let order = self.layers.order_views();

@@ -1,7 +1,7 @@
 //! Checkpoints: writes the state changes since the last one to the store, on a separate thread.
 
 use std::{
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, mpsc},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -12,40 +12,57 @@ use axolotl_storage::{
     state_store::{Pending, StoreError},
 };
 
-use super::{FatalFault, Inner, StorageError, lock, priority::at_low_priority};
+use super::{CpuBudget, FatalFault, Inner, StorageError, lock, priority::at_low_priority};
 
 /// A wait for a checkpoint that is logged: a third of the default propose timeout.
 const LONG_WAIT: Duration = Duration::from_millis(200);
+/// CPU time after which a checkpoint pauses.
+const WORK_SLICE: Duration = Duration::from_millis(4);
+/// Leaves a checkpoint about a sixth of a core. A low priority alone does not protect other processes or containers.
+const PAUSE: Duration = Duration::from_millis(24);
 
 /// The thread that writes a checkpoint, if one runs.
 #[derive(Debug)]
 pub(super) struct Checkpointer {
     running: Option<JoinHandle<Result<(), StorageError>>>,
+    /// The thread pauses between slices of work until this is dropped.
+    leisure: Option<mpsc::SyncSender<()>>,
     last: Instant,
     height: u64,
     /// A node that joins needs a newer one.
     is_wanted: bool,
     /// Share of the overlay after which one is due, percent.
     due_percent: usize,
+    /// Share of the interval after which the next one is due, percent.
+    interval_percent: u32,
 }
 
 impl Checkpointer {
     /// A checkpoint is there at `height`. The next ones are due up to a quarter before the overlay is full: all validators apply
-    /// the same blocks, and while all of them write a checkpoint, no quorum is fast.
+    /// the same blocks, and while all of them write a checkpoint, no quorum is fast. For the same reason the first interval is
+    /// shorter by a random part.
     pub(super) fn new(height: u64) -> Self {
         let random = usize::from_le_bytes(random_bytes());
         Self {
             running: None,
+            leisure: None,
             last: Instant::now(),
             height,
             is_wanted: false,
             due_percent: 100 - random % 25,
+            interval_percent: 100 - u32::from_le_bytes(random_bytes()) % 75,
         }
     }
 
     /// Makes a checkpoint due, whatever has changed since the last one.
     pub(super) fn want(&mut self) {
         self.is_wanted = true;
+        self.hurry();
+    }
+
+    /// Lets the checkpoint that is being written finish without pauses.
+    pub(super) fn hurry(&mut self) {
+        self.leisure = None;
     }
 
     /// Returns the height of the checkpoint that was started last.
@@ -61,11 +78,12 @@ impl Checkpointer {
     /// Notes a new checkpoint at this height.
     pub(super) fn restart(&mut self, height: u64) {
         (self.height, self.last) = (height, Instant::now());
-        self.is_wanted = false;
+        (self.is_wanted, self.interval_percent) = (false, 100);
     }
 
     /// Waits for the thread and takes its result.
     pub(super) fn join(&mut self) -> Result<(), StorageError> {
+        self.hurry();
         match self.running.take() {
             None => Ok(()),
             Some(thread) => thread
@@ -97,7 +115,11 @@ impl Inner {
             && (checkpointer.is_wanted
                 || size.blocks >= self.options.checkpoint_blocks
                 || size.bytes >= overlay_bytes / 100 * checkpointer.due_percent
-                || checkpointer.last.elapsed() >= self.options.checkpoint_interval);
+                || checkpointer.last.elapsed()
+                    >= self.options.checkpoint_interval / 100 * checkpointer.interval_percent);
+        if due || size.bytes >= overlay_bytes / 2 {
+            checkpointer.hurry();
+        }
         let ended = checkpointer.running.is_some() && checkpointer.finished();
         if !due && !ended {
             return Ok(());
@@ -122,6 +144,8 @@ impl Inner {
         let Some((frozen, checkpoint)) = self.freeze()? else {
             return Ok(());
         };
+        let (leisure, hurry) = mpsc::sync_channel(0);
+        checkpointer.leisure = (!checkpointer.is_wanted).then_some(leisure);
         checkpointer.restart(checkpoint.height());
         let (layers, blocks) = (Arc::clone(&self.layers), Arc::clone(&self.blocks));
         let metrics = self.metrics.clone();
@@ -130,7 +154,11 @@ impl Inner {
             .spawn(move || {
                 let began = Instant::now();
                 blocks.sync_index()?;
-                at_low_priority(|| layers.store().commit(&frozen, &checkpoint))??;
+                at_low_priority(|| {
+                    layers
+                        .store()
+                        .commit_paced(&frozen, &checkpoint, &mut pacer(hurry))
+                })??;
                 show(&layers)?;
                 metrics.checkpointed(began.elapsed());
                 Ok(())
@@ -182,6 +210,18 @@ impl Inner {
             self.blocks.end()
         } else {
             scanned_from
+        }
+    }
+}
+
+/// Returns a function that pauses the calling thread after each slice of work, until the channel closes.
+fn pacer(hurry: mpsc::Receiver<()>) -> impl FnMut() {
+    let mut slice = CpuBudget::new(WORK_SLICE);
+    move || {
+        if slice.left().is_zero() {
+            // Nothing is ever sent.
+            let _ = hurry.recv_timeout(PAUSE);
+            slice = CpuBudget::new(WORK_SLICE);
         }
     }
 }

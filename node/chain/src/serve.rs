@@ -281,6 +281,7 @@ impl Chain {
             return Ok(true);
         }
         let mut checkpointer = lock(&self.inner.checkpointer);
+        checkpointer.hurry();
         if checkpointer.height() < height.0 {
             checkpointer.want();
         }

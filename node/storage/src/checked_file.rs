@@ -147,6 +147,8 @@ impl CheckedFile {
             if lock(&self.checksums).is_full() {
                 self.write_checksums(&writer)?;
             }
+            // The sync of a vote would otherwise queue behind a whole checkpoint.
+            self.file.sync_data()?;
         }
         unwritten().insert(block, data.into());
         Ok(())

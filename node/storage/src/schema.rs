@@ -11,15 +11,18 @@
 //! | `storage_history` | keccak(address), keccak(slot), height | the value before that block, as in `storage` |
 //! | `changes` | height | what the block changed: [`Changed`](super::state_store::Changed) |
 //! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | that block and the next ones with such logs |
-//! | `transactions_0` to `_3`, `transactions` | hash | height, index; new entries come into the first and move on towards the last |
+//! | `transactions` | hash | height, index |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
-//! | `blocks_0` to `_3`, `blocks` | hash | height; the same |
+//! | `blocks` | hash | height |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
 //! | `meta` | `checkpoint` | [`Checkpoint`] |
 //! | `meta` | `first_state` | height of the first checkpoint; absent from stores that earlier releases began |
 //! | `meta` | `addresses_from` | lowest height from which on `addresses` is complete |
-//! | `meta` | `transactions_0` and so on | the last hash that was moved from that table to the next |
+//! | `meta` | `transactions_0` and so on | the last key that was moved from that level to the next |
 //! | `meta` | `copy` | how far the copy of another node's state has come; only before the first checkpoint |
+//!
+//! Leaves, branches, history, `transactions` and `blocks` have four smaller levels each, such as `accounts_0` to `accounts_3`, whose
+//! entries are newer. There an empty leaf or branch is a removed one, and history below the first block of `changes` has expired.
 //!
 //! The last key part of a history table is big-endian: the first entry above a height is what stood there at that height.
 
@@ -29,6 +32,7 @@ use alloy_consensus::Header;
 use alloy_primitives::{B256, U256};
 use alloy_rlp::Decodable;
 use axolotl_common::{Hash, SignedRecord, recovery::Sets};
+use axolotl_ledger::{Account, StateError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use redb::TableDefinition;
 
@@ -37,38 +41,38 @@ pub(super) const SCHEMA_VERSION: u32 = 9;
 /// The version that is converted when it is opened. It has only the last table of each index by hash.
 pub(super) const CONVERTED_VERSION: u32 = 8;
 
-/// Tables of an index by hash.
-pub(super) const HASH_TABLES: usize = 5;
-/// Those tables, from the smallest to the largest.
-pub(super) type HashTables<V> = [TableDefinition<'static, &'static [u8; 32], V>; HASH_TABLES];
+/// The version of a store whose state or history has entries outside the last level. Release 0.4 would overlook them, so it must
+/// rebuild such a store. It still opens a smaller one.
+pub(super) const LEVELED_VERSION: u32 = 10;
 
-pub(super) const ACCOUNTS: TableDefinition<'_, &[u8; 32], &[u8]> = TableDefinition::new("accounts");
-pub(super) const STORAGE: TableDefinition<'_, &[u8; 64], &[u8]> = TableDefinition::new("storage");
-pub(super) const ACCOUNT_BRANCHES: TableDefinition<'_, &[u8], &[u8]> =
-    TableDefinition::new("account_branches");
-pub(super) const STORAGE_BRANCHES: TableDefinition<'_, &[u8], &[u8]> =
-    TableDefinition::new("storage_branches");
+/// Tables of a map whose keys are hashes.
+pub(super) const LEVELS: usize = 5;
+/// Those tables, from the smallest to the largest.
+pub(super) type Levels<K, V> = [TableDefinition<'static, K, V>; LEVELS];
+
+macro_rules! levels {
+    ($name:literal) => {
+        [
+            TableDefinition::new(concat!($name, "_0")),
+            TableDefinition::new(concat!($name, "_1")),
+            TableDefinition::new(concat!($name, "_2")),
+            TableDefinition::new(concat!($name, "_3")),
+            TableDefinition::new($name),
+        ]
+    };
+}
+
+pub(super) const ACCOUNTS: Levels<&[u8; 32], &[u8]> = levels!("accounts");
+pub(super) const STORAGE: Levels<&[u8; 64], &[u8]> = levels!("storage");
+pub(super) const ACCOUNT_BRANCHES: Levels<&[u8], &[u8]> = levels!("account_branches");
+pub(super) const STORAGE_BRANCHES: Levels<&[u8], &[u8]> = levels!("storage_branches");
+pub(super) const ACCOUNT_HISTORY: Levels<&[u8; 40], &[u8]> = levels!("account_history");
+pub(super) const STORAGE_HISTORY: Levels<&[u8; 72], &[u8]> = levels!("storage_history");
+pub(super) const TRANSACTIONS: Levels<&[u8; 32], (u64, u32)> = levels!("transactions");
+pub(super) const BLOCKS: Levels<&[u8; 32], u64> = levels!("blocks");
 pub(super) const CODE: TableDefinition<'_, &[u8; 32], &[u8]> = TableDefinition::new("code");
-pub(super) const ACCOUNT_HISTORY: TableDefinition<'_, &[u8; 40], &[u8]> =
-    TableDefinition::new("account_history");
-pub(super) const STORAGE_HISTORY: TableDefinition<'_, &[u8; 72], &[u8]> =
-    TableDefinition::new("storage_history");
 pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("changes");
 pub(super) const LOGS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("logs");
-pub(super) const TRANSACTIONS: HashTables<(u64, u32)> = [
-    TableDefinition::new("transactions_0"),
-    TableDefinition::new("transactions_1"),
-    TableDefinition::new("transactions_2"),
-    TableDefinition::new("transactions_3"),
-    TableDefinition::new("transactions"),
-];
-pub(super) const BLOCKS: HashTables<u64> = [
-    TableDefinition::new("blocks_0"),
-    TableDefinition::new("blocks_1"),
-    TableDefinition::new("blocks_2"),
-    TableDefinition::new("blocks_3"),
-    TableDefinition::new("blocks"),
-];
 pub(super) const EPOCHS: TableDefinition<'_, u64, ()> = TableDefinition::new("epochs");
 /// Only where the node keeps the index by address: another version of the store need not know it.
 pub(super) const ADDRESSES: TableDefinition<'_, &[u8; 32], ()> = TableDefinition::new("addresses");
@@ -119,7 +123,7 @@ pub enum CheckpointFault {
     #[error("checkpoint: {0}")]
     Undecodable(#[from] io::Error),
     /// Another version of the program wrote the checkpoint.
-    #[error("schema version {0}, expected {SCHEMA_VERSION}")]
+    #[error("schema version {0}, expected {CONVERTED_VERSION} to {LEVELED_VERSION}")]
     Version(u32),
     /// The header cannot be decoded.
     #[error("header of the checkpoint: {0}")]
@@ -137,8 +141,12 @@ impl Checkpoint {
 
     /// Returns the bytes that the store keeps.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_as(SCHEMA_VERSION)
+    }
+
+    pub(super) fn encode_as(&self, version: u32) -> Vec<u8> {
         let stored = Stored {
-            version: SCHEMA_VERSION,
+            version,
             genesis: Hash(self.genesis.0),
             hash: Hash(self.hash.0),
             header: alloy_rlp::encode(&self.header),
@@ -157,7 +165,7 @@ impl Checkpoint {
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CheckpointFault> {
         let stored = Stored::try_from_slice(bytes)?;
-        if !(CONVERTED_VERSION..=SCHEMA_VERSION).contains(&stored.version) {
+        if !(CONVERTED_VERSION..=LEVELED_VERSION).contains(&stored.version) {
             return Err(CheckpointFault::Version(stored.version));
         }
         let header = Header::decode(&mut &stored.header[..])?;
@@ -175,6 +183,18 @@ impl Checkpoint {
             generation: stored.generation,
         })
     }
+}
+
+/// An account in its short form; empty where there is none.
+pub(super) fn encode_account(account: Option<&Account>) -> Vec<u8> {
+    account.map(Account::encode).unwrap_or_default()
+}
+
+/// Decodes the output of [`encode_account`].
+pub(super) fn read_account(bytes: &[u8]) -> Result<Option<Account>, StateError> {
+    (!bytes.is_empty())
+        .then(|| Account::decode(bytes))
+        .transpose()
 }
 
 /// Key of a slot.

@@ -9,8 +9,8 @@
 
 mod addresses;
 mod base;
-mod hashes;
 mod history;
+mod levels;
 mod logs;
 mod scrub;
 pub(crate) mod sizes;
@@ -26,16 +26,17 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::Origin;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::Branch};
-use redb::{Database, ReadableDatabase, ReadableTable};
+use redb::{Database, ReadableDatabase, ReadableTable, Value};
 
+use self::levels::{LevelWriter, Run};
 pub use super::checked_file::{DamagedBlock, FoundDamage};
 use super::{
     checked_file::CheckedFile,
     files::hint,
     schema::{
         ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE, COPY,
-        Checkpoint, EPOCHS, FIRST_STATE, LOGS, META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY,
-        TRANSACTIONS, slot_key, trimmed,
+        Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META, SCHEMA_VERSION, STORAGE,
+        STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, encode_account, slot_key, trimmed,
     },
 };
 
@@ -300,25 +301,25 @@ impl StateStore {
         Self { origin, ..self }
     }
 
-    /// Creates all tables in a new store, and those that a store of the version before lacks.
+    /// Creates all tables in a new store, and those that a store of an earlier release lacks.
     fn create_tables(&self) -> Result<(), redb::Error> {
-        match self.database.begin_read()?.open_table(TRANSACTIONS[0]) {
+        match self.database.begin_read()?.open_table(ACCOUNTS[0]) {
             Err(redb::TableError::TableDoesNotExist(_)) => {}
             existing => return Ok(existing.map(drop)?),
         }
         let mut write = self.database.begin_write()?;
         write.set_quick_repair(true);
-        write.open_table(ACCOUNTS)?;
-        write.open_table(STORAGE)?;
-        write.open_table(ACCOUNT_BRANCHES)?;
-        write.open_table(STORAGE_BRANCHES)?;
+        levels::create(&write, &ACCOUNTS)?;
+        levels::create(&write, &STORAGE)?;
+        levels::create(&write, &ACCOUNT_BRANCHES)?;
+        levels::create(&write, &STORAGE_BRANCHES)?;
         write.open_table(CODE)?;
-        write.open_table(ACCOUNT_HISTORY)?;
-        write.open_table(STORAGE_HISTORY)?;
+        levels::create(&write, &ACCOUNT_HISTORY)?;
+        levels::create(&write, &STORAGE_HISTORY)?;
         write.open_table(CHANGES)?;
         write.open_table(LOGS)?;
-        hashes::create(&write, &TRANSACTIONS)?;
-        hashes::create(&write, &BLOCKS)?;
+        levels::create(&write, &TRANSACTIONS)?;
+        levels::create(&write, &BLOCKS)?;
         write.open_table(EPOCHS)?;
         // The checkpoint gets this version: an earlier release would miss the entries of the new tables.
         let mut meta = write.open_table(META)?;
@@ -373,7 +374,20 @@ impl StateStore {
     /// # Errors
     /// When the store fails; the checkpoint before stays whole.
     pub fn commit(&self, pending: &Pending, checkpoint: &Checkpoint) -> Result<(), StoreError> {
-        self.write(pending, checkpoint)
+        self.commit_paced(pending, checkpoint, &mut || {})
+    }
+
+    /// As [`Self::commit`], and calls `pause` after every few milliseconds of work.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub fn commit_paced(
+        &self,
+        pending: &Pending,
+        checkpoint: &Checkpoint,
+        pause: &mut dyn FnMut(),
+    ) -> Result<(), StoreError> {
+        self.write(pending, checkpoint, pause)
             .map_err(|source| self.file.failed(source))
     }
 
@@ -385,24 +399,39 @@ impl StateStore {
         Ok(write.commit()?)
     }
 
-    fn write(&self, pending: &Pending, checkpoint: &Checkpoint) -> Result<(), redb::Error> {
+    fn write(
+        &self,
+        pending: &Pending,
+        checkpoint: &Checkpoint,
+        pause: &mut dyn FnMut(),
+    ) -> Result<(), redb::Error> {
         if pending.bytes >= RELEASE_FROM_BYTES {
             self.release_pages()?;
         }
         let mut write = self.database.begin_write()?;
         // Opening after a crash does not walk the whole file then.
         write.set_quick_repair(true);
-        write_state(&write, &pending.diff)?;
-        history::add(&write, &pending.history)?;
+        let mut levels = LevelWriter::new(&write, pause);
+        write_state(&mut levels, &pending.diff)?;
         let header = &checkpoint.header;
-        history::prune(&write, self.keep, (header.number, header.timestamp))?;
-        write_index(&write, pending)?;
+        history::update(
+            &mut levels,
+            &pending.history,
+            self.keep,
+            (header.number, header.timestamp),
+        )?;
+        write_index(&mut levels, pending)?;
+        let version = if levels.has_state_levels {
+            LEVELED_VERSION
+        } else {
+            SCHEMA_VERSION
+        };
         if self.addresses {
             addresses::add(&write, pending)?;
         }
         let mut meta = write.open_table(META)?;
         if meta
-            .insert(CHECKPOINT, checkpoint.encode().as_slice())?
+            .insert(CHECKPOINT, checkpoint.encode_as(version).as_slice())?
             .is_none()
         {
             meta.insert(FIRST_STATE, header.number.to_be_bytes().as_slice())?;
@@ -420,7 +449,7 @@ impl StateStore {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
-            write_index(&write, pending)?;
+            write_index(&mut LevelWriter::new(&write, &mut || {}), pending)?;
             if self.addresses {
                 addresses::add_older(&write, pending)?;
             }
@@ -438,7 +467,7 @@ impl StateStore {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
-            write_state(&write, diff)?;
+            write_state(&mut LevelWriter::new(&write, &mut || {}).bulk(), diff)?;
             write.open_table(META)?.insert(COPY, progress)?;
             Ok(write.commit()?)
         };
@@ -464,52 +493,53 @@ fn read_checkpoint(read: &redb::ReadTransaction) -> Result<Option<Vec<u8>>, redb
     Ok(stored.map(|value| value.value().to_vec()))
 }
 
-fn write_state(write: &redb::WriteTransaction, diff: &StateDiff) -> Result<(), redb::Error> {
-    let mut accounts = write.open_table(ACCOUNTS)?;
-    for (key, account) in &diff.accounts {
-        match account {
-            Some(account) => accounts.insert(&key.0, account.encode().as_slice())?,
-            None => accounts.remove(&key.0)?,
-        };
+fn write_state(levels: &mut LevelWriter<'_>, diff: &StateDiff) -> Result<(), redb::Error> {
+    let is_removal = |(_, value): (&[u8], &[u8])| value.is_empty();
+    let accounts = diff
+        .accounts
+        .iter()
+        .map(|(key, account)| (key, encode_account(account.as_ref())));
+    levels.change_state(&ACCOUNTS, accounts.collect(), &is_removal)?;
+    let slots = diff.storage.iter().flat_map(|(account, slots)| {
+        slots
+            .iter()
+            .map(|(slot, value)| (slot_key(account, slot), trimmed(value)))
+    });
+    levels.change_state(&STORAGE, slots.collect(), &is_removal)?;
+    for (tables, is_storage) in [(&ACCOUNT_BRANCHES, false), (&STORAGE_BRANCHES, true)] {
+        let branches = diff
+            .branches
+            .iter()
+            .filter(|(key, _)| key.account.is_some() == is_storage);
+        let branches = branches.map(|(key, branch)| {
+            (
+                key.encode(),
+                branch.as_deref().map(Branch::encode).unwrap_or_default(),
+            )
+        });
+        levels.change_state(tables, branches.collect(), &is_removal)?;
     }
-    let mut storage = write.open_table(STORAGE)?;
-    for (account, slots) in &diff.storage {
-        for (slot, value) in slots {
-            let key = slot_key(account, slot);
-            if value.is_zero() {
-                storage.remove(&key)?;
-            } else {
-                storage.insert(&key, trimmed(value).as_slice())?;
-            }
-        }
-    }
-    let mut account_branches = write.open_table(ACCOUNT_BRANCHES)?;
-    let mut storage_branches = write.open_table(STORAGE_BRANCHES)?;
-    for (key, branch) in &diff.branches {
-        let table = match key.account {
-            None => &mut account_branches,
-            Some(_) => &mut storage_branches,
-        };
-        let key = key.encode();
-        match branch {
-            Some(branch) => table.insert(key.as_slice(), branch.encode().as_slice())?,
-            None => table.remove(key.as_slice())?,
-        };
-    }
-    let mut code = write.open_table(CODE)?;
+    let mut code = levels.write.open_table(CODE)?;
     for (hash, bytes) in &diff.code {
         code.insert(&hash.0, &bytes[..])?;
     }
     Ok(())
 }
 
-fn write_index(write: &redb::WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
+fn write_index(levels: &mut LevelWriter<'_>, pending: &Pending) -> Result<(), redb::Error> {
+    let write = levels.write;
     logs::add(write, &pending.logs)?;
     let mut epochs = write.open_table(EPOCHS)?;
     for height in &pending.epochs {
         epochs.insert(height, ())?;
     }
-    let capacities = &hashes::CAPACITIES;
-    hashes::add(write, &TRANSACTIONS, capacities, &pending.transactions)?;
-    hashes::add(write, &BLOCKS, capacities, &pending.blocks)
+    levels.add_to_index(&TRANSACTIONS, index_run(&pending.transactions))?;
+    levels.add_to_index(&BLOCKS, index_run(&pending.blocks))
+}
+
+fn index_run<V: for<'a> Value<SelfType<'a> = V> + 'static>(entries: &HashMap<B256, V>) -> Run {
+    entries
+        .iter()
+        .map(|(hash, place)| (hash, V::as_bytes(place)))
+        .collect()
 }

@@ -7,13 +7,13 @@ use axolotl_ledger::{
     Account, FlatState, StateError,
     state::{Branch, BranchKey},
 };
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
 
-use super::{StoreError, StoreFile, addresses::AddressTable, hashes::HashIndex};
+use super::{StoreError, StoreFile, addresses::AddressTable, levels::LevelsView};
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, FIRST_STATE, LOGS,
-    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_height, read_value,
-    slot_key,
+    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_account, read_height,
+    read_value, slot_key,
 };
 
 type Bytes32 = &'static [u8; 32];
@@ -27,17 +27,17 @@ pub struct Base {
     oldest: u64,
     first_state: u64,
     leaves: u64,
-    accounts: ReadOnlyTable<Bytes32, Slice>,
-    storage: ReadOnlyTable<&'static [u8; 64], Slice>,
-    account_branches: ReadOnlyTable<Slice, Slice>,
-    storage_branches: ReadOnlyTable<Slice, Slice>,
+    accounts: LevelsView<Bytes32, Slice>,
+    storage: LevelsView<&'static [u8; 64], Slice>,
+    account_branches: LevelsView<Slice, Slice>,
+    storage_branches: LevelsView<Slice, Slice>,
     code: ReadOnlyTable<Bytes32, Slice>,
-    pub(super) account_history: ReadOnlyTable<&'static [u8; 40], Slice>,
-    pub(super) storage_history: ReadOnlyTable<&'static [u8; 72], Slice>,
+    pub(super) account_history: LevelsView<&'static [u8; 40], Slice>,
+    pub(super) storage_history: LevelsView<&'static [u8; 72], Slice>,
     pub(super) changes: ReadOnlyTable<u64, Slice>,
     pub(super) logs: ReadOnlyTable<&'static [u8; 16], Slice>,
-    transactions: HashIndex<(u64, u32)>,
-    blocks: HashIndex<u64>,
+    transactions: LevelsView<Bytes32, (u64, u32)>,
+    blocks: LevelsView<Bytes32, u64>,
     epochs: ReadOnlyTable<u64, ()>,
     pub(super) addresses: Option<AddressTable>,
 }
@@ -59,7 +59,10 @@ impl Base {
     ) -> Result<Self, redb::Error> {
         let changes = read.open_table(CHANGES)?;
         let first = changes.first()?.map(|(height, _)| height.value());
-        let (accounts, storage) = (read.open_table(ACCOUNTS)?, read.open_table(STORAGE)?);
+        let (accounts, storage) = (
+            LevelsView::open(read, &ACCOUNTS)?,
+            LevelsView::open(read, &STORAGE)?,
+        );
         let first_state = read.open_table(META)?.get(FIRST_STATE)?;
         Ok(Self {
             file: file.clone(),
@@ -68,18 +71,18 @@ impl Base {
                 .unwrap_or(0),
             height,
             oldest: first.map_or(height, |first| first.saturating_sub(1)),
-            leaves: accounts.len()? + storage.len()?,
+            leaves: accounts.entries + storage.entries,
             accounts,
             storage,
-            account_branches: read.open_table(ACCOUNT_BRANCHES)?,
-            storage_branches: read.open_table(STORAGE_BRANCHES)?,
+            account_branches: LevelsView::open(read, &ACCOUNT_BRANCHES)?,
+            storage_branches: LevelsView::open(read, &STORAGE_BRANCHES)?,
             code: read.open_table(CODE)?,
-            account_history: read.open_table(ACCOUNT_HISTORY)?,
-            storage_history: read.open_table(STORAGE_HISTORY)?,
+            account_history: LevelsView::open(read, &ACCOUNT_HISTORY)?,
+            storage_history: LevelsView::open(read, &STORAGE_HISTORY)?,
             changes,
             logs: read.open_table(LOGS)?,
-            transactions: HashIndex::open(read, &TRANSACTIONS)?,
-            blocks: HashIndex::open(read, &BLOCKS)?,
+            transactions: LevelsView::open(read, &TRANSACTIONS)?,
+            blocks: LevelsView::open(read, &BLOCKS)?,
             epochs: read.open_table(EPOCHS)?,
             addresses: AddressTable::open(read, height)?,
         })
@@ -104,7 +107,7 @@ impl Base {
         self.first_state
     }
 
-    /// Number of accounts and slots.
+    /// Number of accounts and slots. In a large state, those that changed lately may count twice.
     pub fn leaves(&self) -> u64 {
         self.leaves
     }
@@ -114,7 +117,8 @@ impl Base {
     /// # Errors
     /// When the store fails.
     pub fn transaction(&self, hash: &B256) -> Result<Option<(u64, u32)>, StoreError> {
-        self.transactions.get(hash).map_err(|e| self.failed(e))
+        let found = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
+        Ok(found.map(|place| place.value()))
     }
 
     /// Height of a block.
@@ -122,7 +126,8 @@ impl Base {
     /// # Errors
     /// When the store fails.
     pub fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
-        self.blocks.get(hash).map_err(|e| self.failed(e))
+        let found = self.blocks.get(&hash.0).map_err(|e| self.failed(e))?;
+        Ok(found.map(|place| place.value()))
     }
 
     /// Returns the heights above `after`, ascending, of blocks by which the epochs can be followed; at most so many.
@@ -147,9 +152,7 @@ pub(super) fn slot_value(bytes: &[u8]) -> Result<U256, StateError> {
 impl FlatState for Base {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         let found = self.accounts.get(&key.0).map_err(|e| self.failed(e))?;
-        found
-            .map(|value| Account::decode(value.value()))
-            .transpose()
+        found.map_or(Ok(None), |value| read_account(value.value()))
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
@@ -171,10 +174,12 @@ impl FlatState for Base {
         hi: B256,
         f: &mut dyn FnMut(B256, &Account),
     ) -> Result<(), StateError> {
-        let range = self.accounts.range::<&[u8; 32]>(&lo.0..=&hi.0);
+        let range = self.accounts.range(&lo.0, &hi.0);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, value) = entry.map_err(|e| self.failed(e))?;
-            f(B256::from(*key.value()), &Account::decode(value.value())?);
+            if let Some(account) = read_account(value.value())? {
+                f(B256::from(*key.value()), &account);
+            }
         }
         Ok(())
     }
@@ -187,13 +192,13 @@ impl FlatState for Base {
         f: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError> {
         let (lo, hi) = (slot_key(account, &lo), slot_key(account, &hi));
-        let range = self.storage.range::<&[u8; 64]>(&lo..=&hi);
+        let range = self.storage.range(&lo, &hi);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, value) = entry.map_err(|e| self.failed(e))?;
-            f(
-                B256::from_slice(&key.value()[32..]),
-                slot_value(value.value())?,
-            );
+            let value = slot_value(value.value())?;
+            if !value.is_zero() {
+                f(B256::from_slice(&key.value()[32..]), value);
+            }
         }
         Ok(())
     }
@@ -205,6 +210,7 @@ impl FlatState for Base {
         };
         let found = table.get(key.encode().as_slice());
         let found = found.map_err(|e| self.failed(e))?;
+        let found = found.filter(|value| !value.value().is_empty());
         let decoded = found.map(|value| Branch::decode(value.value()).map(Arc::new));
         decoded.transpose()
     }

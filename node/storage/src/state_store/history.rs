@@ -10,10 +10,17 @@ use axolotl_ledger::{
     Account, FlatState, Overlay, StateDiff, StateError,
     state::{Branch, BranchKey},
 };
-use redb::{ReadableTable, WriteTransaction};
+use redb::ReadableTable;
 
-use super::{StoreError, base::Base, base::slot_value};
-use crate::schema::{ACCOUNT_HISTORY, CHANGES, STORAGE_HISTORY, slot_key, trimmed};
+use super::{
+    StoreError,
+    base::Base,
+    base::slot_value,
+    levels::{LevelWriter, Run},
+};
+use crate::schema::{
+    ACCOUNT_HISTORY, CHANGES, STORAGE_HISTORY, encode_account, read_account, slot_key, trimmed,
+};
 
 /// Fewest blocks whose state a node keeps: what `latest` was when a client asked for it is still there when it uses the
 /// answer (geth keeps as many).
@@ -145,46 +152,30 @@ fn height_in(key: &[u8]) -> u64 {
     u64::from_be_bytes(*height)
 }
 
-/// Adds what the blocks of a checkpoint changed.
-pub(super) fn add(write: &WriteTransaction, history: &[Arc<Reverse>]) -> Result<(), redb::Error> {
-    let mut changes = write.open_table(CHANGES)?;
-    let (mut accounts, mut slots) = (Vec::new(), Vec::new());
+/// Adds what the blocks of a checkpoint changed, and removes what is older than `keep` at the newest block, a height and a timestamp.
+pub(super) fn update(
+    levels: &mut LevelWriter<'_>,
+    history: &[Arc<Reverse>],
+    keep: StateHistory,
+    newest: (u64, u64),
+) -> Result<(), redb::Error> {
+    let mut changes = levels.write.open_table(CHANGES)?;
+    let (mut accounts, mut slots) = (Run::default(), Run::default());
     for reverse in history {
         let changed = Changed::of(reverse).encode();
         changes.insert(reverse.height, changed.as_slice())?;
         for (key, account) in &reverse.diff.accounts {
-            accounts.push((account_at(key, reverse.height), account));
+            accounts.push(
+                &account_at(key, reverse.height),
+                &encode_account(account.as_ref()),
+            );
         }
         for (account, storage) in &reverse.diff.storage {
             for (slot, value) in storage {
-                slots.push((slot_at(account, slot, reverse.height), value));
+                slots.push(&slot_at(account, slot, reverse.height), &trimmed(value));
             }
         }
     }
-    // In order of their keys, neighbours share pages.
-    accounts.sort_unstable_by_key(|(key, _)| *key);
-    slots.sort_unstable_by_key(|(key, _)| *key);
-    let mut table = write.open_table(ACCOUNT_HISTORY)?;
-    for (key, account) in accounts {
-        let before = account.as_ref().map(Account::encode).unwrap_or_default();
-        table.insert(&key, before.as_slice())?;
-    }
-    let mut table = write.open_table(STORAGE_HISTORY)?;
-    for (key, value) in slots {
-        table.insert(&key, trimmed(value).as_slice())?;
-    }
-    Ok(())
-}
-
-/// Removes what is older than `keep` at the newest block, a height and a timestamp.
-pub(super) fn prune(
-    write: &WriteTransaction,
-    keep: StateHistory,
-    newest: (u64, u64),
-) -> Result<(), redb::Error> {
-    let mut changes = write.open_table(CHANGES)?;
-    let mut accounts = write.open_table(ACCOUNT_HISTORY)?;
-    let mut storage = write.open_table(STORAGE_HISTORY)?;
     let mut removed = 0;
     while removed < MAX_PRUNED {
         let first = changes.first()?;
@@ -198,15 +189,21 @@ pub(super) fn prune(
             break;
         }
         for account in &changed.accounts {
-            accounts.remove(&account_at(account, height))?;
+            accounts.push(&account_at(account, height), &[]);
         }
         for (account, slot) in &changed.slots {
-            storage.remove(&slot_at(account, slot, height))?;
+            slots.push(&slot_at(account, slot, height), &[]);
         }
         changes.remove(height)?;
         removed += 1 + changed.len();
     }
-    Ok(())
+    // Its height marks an entry as a tombstone: no state that can still be read depends on it.
+    let first_kept = changes
+        .first()?
+        .map_or(u64::MAX, |(height, _)| height.value());
+    let is_expired = |(key, _): (&[u8], &[u8])| height_in(key) < first_kept;
+    levels.change_state(&ACCOUNT_HISTORY, accounts, &is_expired)?;
+    levels.change_state(&STORAGE_HISTORY, slots, &is_expired)
 }
 
 fn unreadable(height: u64) -> StateError {
@@ -273,18 +270,12 @@ impl<V> FirstAbove<V> {
     }
 }
 
-fn account_before(bytes: &[u8]) -> Result<Option<Account>, StateError> {
-    (!bytes.is_empty())
-        .then(|| Account::decode(bytes))
-        .transpose()
-}
-
 impl FlatState for Past {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         let (first, last) = (account_at(key, self.height + 1), account_at(key, u64::MAX));
-        let range = self.base.account_history.range::<&[u8; 40]>(&first..=&last);
+        let range = self.base.account_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
-            Some(entry) => account_before(entry.map_err(|e| self.failed(e))?.1.value()),
+            Some(entry) => read_account(entry.map_err(|e| self.failed(e))?.1.value()),
             None => self.base.account(key),
         }
     }
@@ -292,7 +283,7 @@ impl FlatState for Past {
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
         let first = slot_at(account, slot, self.height + 1);
         let last = slot_at(account, slot, u64::MAX);
-        let range = self.base.storage_history.range::<&[u8; 72]>(&first..=&last);
+        let range = self.base.storage_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
             Some(entry) => slot_value(entry.map_err(|e| self.failed(e))?.1.value()),
             None => self.base.storage(account, slot),
@@ -315,12 +306,12 @@ impl FlatState for Past {
             found: Vec::new(),
         };
         let (first, last) = (account_at(&lo, 0), account_at(&hi, u64::MAX));
-        let range = self.base.account_history.range::<&[u8; 40]>(&first..=&last);
+        let range = self.base.account_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
             let account = B256::from_slice(&key.value()[..32]);
             changes.offer(account, height_in(key.value()), || {
-                account_before(before.value())
+                read_account(before.value())
             })?;
         }
         let diff = StateDiff {
@@ -342,7 +333,7 @@ impl FlatState for Past {
             found: Vec::new(),
         };
         let (first, last) = (slot_at(account, &lo, 0), slot_at(account, &hi, u64::MAX));
-        let range = self.base.storage_history.range::<&[u8; 72]>(&first..=&last);
+        let range = self.base.storage_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
             let slot = B256::from_slice(&key.value()[32..64]);

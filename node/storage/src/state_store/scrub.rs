@@ -52,23 +52,21 @@ impl StateStore {
 
 /// Returns all tables, beginning with those that execution needs.
 fn tables() -> impl Iterator<Item = &'static dyn Scan> {
-    let single: [&dyn Scan; _] = [
-        &META,
-        &ACCOUNTS,
-        &STORAGE,
-        &CODE,
-        &ACCOUNT_BRANCHES,
-        &STORAGE_BRANCHES,
-        &ACCOUNT_HISTORY,
-        &STORAGE_HISTORY,
-        &CHANGES,
-        &EPOCHS,
-        &LOGS,
-        &ADDRESSES,
-    ];
-    let blocks = BLOCKS.iter().map(|table| table as &dyn Scan);
-    let transactions = TRANSACTIONS.iter().map(|table| table as &dyn Scan);
-    single.into_iter().chain(blocks).chain(transactions)
+    fn all<T: Scan>(tables: &'static [T]) -> impl Iterator<Item = &'static dyn Scan> {
+        tables.iter().map(|table| table as &dyn Scan)
+    }
+    let indexes: [&dyn Scan; _] = [&CHANGES, &EPOCHS, &LOGS, &ADDRESSES];
+    all(&[META])
+        .chain(all(&ACCOUNTS))
+        .chain(all(&STORAGE))
+        .chain(all(&[CODE]))
+        .chain(all(&ACCOUNT_BRANCHES))
+        .chain(all(&STORAGE_BRANCHES))
+        .chain(all(&ACCOUNT_HISTORY))
+        .chain(all(&STORAGE_HISTORY))
+        .chain(indexes)
+        .chain(all(&BLOCKS))
+        .chain(all(&TRANSACTIONS))
 }
 
 /// A table, whatever the types of its keys and values.

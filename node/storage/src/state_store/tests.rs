@@ -1,4 +1,4 @@
-use std::{fs::OpenOptions, os::unix::fs::FileExt, time::Duration};
+use std::{fs::OpenOptions, os::unix::fs::FileExt, process::Command, time::Duration};
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, U256, keccak256};
@@ -10,7 +10,7 @@ use axolotl_ledger::{
 use redb::StorageBackend;
 
 use super::*;
-use crate::schema::{CONVERTED_VERSION, SCHEMA_VERSION};
+use crate::schema::CONVERTED_VERSION;
 
 const CACHE_BYTES: usize = 64 << 10;
 
@@ -116,6 +116,7 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
     for (small, other) in small.into_iter().zip(other) {
         assert!(write.delete_table(small).unwrap() && write.delete_table(other).unwrap());
     }
+    assert!(write.delete_table(ACCOUNTS[0]).unwrap());
     let mut stored = checkpoint(1).encode();
     stored[..4].copy_from_slice(&CONVERTED_VERSION.to_le_bytes());
     {
@@ -138,8 +139,109 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
     assert_eq!(base.transaction(&new).unwrap(), Some((0, 3)));
     assert_eq!(base.block(&old).unwrap(), Some(1));
     // The release before must not take it for its own.
+    assert_eq!(version(&store), SCHEMA_VERSION);
+}
+
+fn version(store: &StateStore) -> u32 {
     let stored = read_checkpoint(&store.database.begin_read().unwrap()).unwrap();
-    assert_eq!(stored.unwrap()[..4], SCHEMA_VERSION.to_le_bytes());
+    u32::from_le_bytes(*stored.unwrap().first_chunk().unwrap())
+}
+
+/// A block that takes so many accounts, and a slot of each, from one value to another. At 0 they do not exist.
+fn block(height: u64, keys: u64, before: u64, after: u64) -> Pending {
+    let state = |nonce: u64| {
+        let mut diff = StateDiff::default();
+        for key in (0..keys).map(|n| B256::from(U256::from(n))) {
+            diff.accounts.insert(
+                key,
+                (nonce > 0).then(|| Account {
+                    nonce,
+                    ..Account::default()
+                }),
+            );
+            diff.storage.insert(key, [(key, U256::from(nonce))].into());
+        }
+        diff
+    };
+    let mut pending = Pending::default();
+    pending.add(state(after));
+    pending.remember(Arc::new(Reverse {
+        height,
+        timestamp: 0,
+        diff: state(before),
+    }));
+    pending
+}
+
+#[test]
+fn a_large_store_gets_levels_and_a_version_that_says_so() {
+    const LARGE: u64 = 1 << 18;
+    let dir = tempfile::tempdir().unwrap();
+    let open =
+        || StateStore::open(&dir.path().join("state"), 8 << 20, StateHistory::Blocks(2)).unwrap();
+    let store = open();
+    store
+        .commit(&block(1, LARGE, 0, 7), &checkpoint(1))
+        .unwrap();
+    assert_eq!(version(&store), SCHEMA_VERSION);
+    store
+        .commit(&block(2, 70_000, 7, 8), &checkpoint(2))
+        .unwrap();
+    store.commit(&block(3, 10, 8, 0), &checkpoint(3)).unwrap();
+    store.commit(&Pending::default(), &checkpoint(3)).unwrap();
+    drop(store);
+
+    check_three_blocks(&open(), LARGE, 70_000);
+}
+
+/// The fixture was written with levels of a few entries each.
+#[test]
+fn a_store_of_version_10_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = std::path::absolute("../../tests/formats/state/state10.tar.gz").unwrap();
+    let unpacked = Command::new("tar")
+        .arg("xzf")
+        .arg(archive)
+        .current_dir(&dir)
+        .status();
+    assert!(unpacked.unwrap().success());
+    let store = StateStore::open(
+        &dir.path().join("state.redb"),
+        CACHE_BYTES,
+        StateHistory::All,
+    );
+    check_three_blocks(&store.unwrap(), 400, 200);
+}
+
+/// Checks a store in which block 1 set `keys` to 7, block 2 set `changed` of them to 8, and block 3 removed ten.
+fn check_three_blocks(store: &StateStore, keys: u64, changed: u64) {
+    assert_eq!(version(store), LEVELED_VERSION);
+    let base = Arc::new(store.base().unwrap().1);
+    assert_eq!(base.oldest(), 1);
+    assert_eq!(read(&base).unwrap() as u64, 2 * (keys - 10));
+    for (n, values) in [
+        (9, [7, 8, 0]),
+        (10, [7, 8, 8]),
+        (changed - 1, [7, 8, 8]),
+        (changed, [7, 7, 7_u64]),
+    ] {
+        let key = B256::from(U256::from(n));
+        for (height, value) in (1..).zip(values) {
+            let (state, mut slots) = (Past::new(Arc::clone(&base), height), Vec::new());
+            let expected = (value > 0).then_some(value);
+            assert_eq!(
+                state.account(&key).unwrap().map(|account| account.nonce),
+                expected
+            );
+            assert_eq!(state.storage(&key, &key).unwrap(), U256::from(value));
+            state
+                .storage_from(&key, FIRST_KEY, LAST_KEY, &mut |_, found| {
+                    slots.push(found.to::<u64>());
+                })
+                .unwrap();
+            assert_eq!(slots, expected.as_slice(), "key {n} at {height}");
+        }
+    }
 }
 
 #[test]

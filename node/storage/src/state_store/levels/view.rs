@@ -1,0 +1,105 @@
+//! Reads the levels of a map as one table. Tombstones are returned like any other entry.
+
+use std::{cmp::Ordering, mem};
+
+use redb::{
+    AccessGuard, Key, Range, ReadOnlyTable, ReadTransaction, ReadableTableMetadata, StorageError,
+    Value,
+};
+
+use crate::schema::Levels;
+
+type StoredEntry<K, V> = (AccessGuard<'static, K>, AccessGuard<'static, V>);
+
+/// The levels that have entries at one checkpoint, the newest first.
+pub(in crate::state_store) struct LevelsView<K: Key + 'static, V: Value + 'static> {
+    levels: Vec<ReadOnlyTable<K, V>>,
+    /// A key counts once for each level that has it.
+    pub(in crate::state_store) entries: u64,
+}
+
+impl<K: Key, V: Value> LevelsView<K, V> {
+    pub(in crate::state_store) fn open(
+        read: &ReadTransaction,
+        definitions: &Levels<K, V>,
+    ) -> Result<Self, redb::Error> {
+        let (mut levels, mut entries) = (Vec::new(), 0);
+        for definition in definitions {
+            let table = read.open_table(*definition)?;
+            entries += table.len()?;
+            if !table.is_empty()? {
+                levels.push(table);
+            }
+        }
+        Ok(Self { levels, entries })
+    }
+
+    /// Returns the newest value of a key.
+    pub(in crate::state_store) fn get(
+        &self,
+        key: &[u8],
+    ) -> Result<Option<AccessGuard<'static, V>>, StorageError> {
+        let find = |table: &ReadOnlyTable<K, V>| table.get(K::from_bytes(key)).transpose();
+        self.levels.iter().find_map(find).transpose()
+    }
+
+    /// Returns the newest entry of each key from `first` to `last`, inclusive.
+    pub(in crate::state_store) fn range(
+        &self,
+        first: &[u8],
+        last: &[u8],
+    ) -> Result<MergedRange<K, V>, StorageError> {
+        let mut levels = Vec::with_capacity(self.levels.len());
+        for table in &self.levels {
+            let mut rest = table.range(K::from_bytes(first)..=K::from_bytes(last))?;
+            if let Some(next) = rest.next().transpose()? {
+                levels.push((next, rest));
+            }
+        }
+        Ok(MergedRange(levels))
+    }
+}
+
+/// Iterates over a range in ascending order. Holds the next entry and the rest of each level that has one.
+pub(in crate::state_store) struct MergedRange<K: Key + 'static, V: Value + 'static>(
+    Vec<(StoredEntry<K, V>, Range<'static, K, V>)>,
+);
+
+impl<K: Key, V: Value> MergedRange<K, V> {
+    fn advance(&mut self, level: usize) -> Result<StoredEntry<K, V>, StorageError> {
+        let (next, rest) = &mut self.0[level];
+        Ok(match rest.next().transpose()? {
+            Some(entry) => mem::replace(next, entry),
+            None => self.0.remove(level).0,
+        })
+    }
+
+    fn compare(&self, levels: [usize; 2]) -> Ordering {
+        let [a, b] = levels.map(|level| {
+            let ((key, _), _) = &self.0[level];
+            key.value()
+        });
+        K::compare(K::as_bytes(&a).as_ref(), K::as_bytes(&b).as_ref())
+    }
+
+    fn take_lowest(&mut self) -> Result<StoredEntry<K, V>, StorageError> {
+        let (mut lowest, mut level) = (0, 1);
+        while level < self.0.len() {
+            match self.compare([level, lowest]) {
+                Ordering::Less => (lowest, level) = (level, level + 1),
+                Ordering::Greater => level += 1,
+                // A newer level hides it.
+                Ordering::Equal => drop(self.advance(level)?),
+            }
+        }
+        self.advance(lowest)
+    }
+}
+
+impl<K: Key, V: Value> Iterator for MergedRange<K, V> {
+    type Item = Result<StoredEntry<K, V>, StorageError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.0.is_empty()).then(|| self.take_lowest())
+    }
+}
