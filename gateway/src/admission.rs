@@ -86,3 +86,14 @@ pub(crate) fn settle(call: &Call, reply: &Reply) {
         });
     }
 }
+
+/// Releases the tickets of sends that wait behind another kind of call in their batch. They are no load on the nodes, and a
+/// client could hold them by not reading its answer.
+pub(crate) fn release_waiting(calls: &mut [Call]) {
+    let rest = calls
+        .iter_mut()
+        .skip_while(|call| matches!(call.kind, Kind::Send(_) | Kind::Shed));
+    for call in rest.skip(1) {
+        call.ticket = None;
+    }
+}

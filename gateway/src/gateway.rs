@@ -230,6 +230,7 @@ impl Gateway {
         }
         if !sends.is_empty() {
             admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
+            admission::release_waiting(calls.as_mut_slice());
         }
         if caller.may_cache_nonces {
             self.receipts.note_nonce_reads(calls.as_mut_slice());

@@ -13,7 +13,7 @@ use alloy_primitives::Address;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     merged::DEFERRED,
-    reasons::{BLOCK_NOT_HELD, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD},
+    reasons::{BLOCK_NOT_HELD, FULL, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD},
 };
 use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
@@ -388,7 +388,12 @@ impl Relay {
                 return Ok(None);
             };
             for call in calls.values() {
-                let reply = self.call(node, call, seen).await?;
+                let mut reply = self.call(node, call, seen).await?;
+                // Without this transaction, the node would hand out its nonce again.
+                while is_refused_for(&reply, &[FULL]) {
+                    sleep(ROUND_PAUSE).await;
+                    reply = self.call(node, call, seen).await?;
+                }
                 if is_behind(&reply) {
                     return Ok(Some(reply));
                 }
