@@ -242,5 +242,10 @@ def io_bytes(pids: list[int], counter: str) -> float:
     return mean(int(Path(f"/proc/{pid}/io").read_text().split(f"\n{counter}:")[1].split()[0]) for pid in pids)
 
 
+def device_bytes() -> int:
+    """Returns what the machine has written to its disks. `write_bytes` counts a whole large folio for one changed page."""
+    return 1024 * int(Path("/proc/vmstat").read_text().split("pgpgout")[1].split()[0])
+
+
 def traffic_bytes() -> int:
     return int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])

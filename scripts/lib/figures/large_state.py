@@ -54,7 +54,8 @@ def import_genesis(chain: Chain, draft: Path) -> None:
     data, shared, log = draft / "importer", draft / "shared", draft / "import.log"
     copy(draft / "home/nodes/node1/data", data)
     private = PRIVATE_FILES | {"records", *os.listdir(data)}
-    command = [str(word) for word in (chain.program, "node", "--data-dir", data, "--genesis-file", draft / "genesis.json")]
+    command = [str(word) for word in (chain.program, "node", "--node-id", "node1", "--data-dir", data,
+                                      "--genesis-file", draft / "genesis.json")]
     with log.open("w") as out, subprocess.Popen(command, env=chain.environment, stdout=out, stderr=out) as node:
         try:
             until("the import", is_serving, 0.2, IMPORT_TIMEOUT_S)

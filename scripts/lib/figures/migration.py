@@ -6,6 +6,7 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any
 
 from .chain import Chain
@@ -71,6 +72,8 @@ def measured_import(chain: Chain, *arguments: str) -> tuple[Any, float]:
     """Returns the report's summary of the state, and the peak RSS in MB."""
     command = [str(chain.directory / "axolotl"), "genesis", "import", *arguments, "--out", "imported.json", "--json"]
     report, log = chain.directory / "report.json", chain.directory / "import.log"
+    # A child inherits the peak of its parent, so reset that: proc_pid_clear_refs(5).
+    Path("/proc/self/clear_refs").write_text("5")
     with (report.open("w") as stdout, log.open("w") as stderr,
           subprocess.Popen(command, cwd=chain.directory, env=chain.environment, stdout=stdout, stderr=stderr) as process):
         _, status, usage = os.wait4(process.pid, 0)

@@ -20,6 +20,7 @@ from .chain import (
     TRANSFER,
     Chain,
     cpu_seconds,
+    device_bytes,
     get,
     height,
     io_bytes,
@@ -359,7 +360,8 @@ def grown(chain: Chain) -> Figures:
     """transfers to random ones of a million accounts: saturated, then 60 % of that for 150 s, then a crash"""
     def counters() -> list[float]:
         events = ("chain_checkpoint_seconds_count", "consensus_late_rounds_total")
-        return [io_bytes(nodes, "wchar"), io_bytes(nodes, "write_bytes"), *(metric(NODE1_HTTP_PORT, name) for name in events)]
+        return [io_bytes(nodes, "wchar"), io_bytes(nodes, "write_bytes"), device_bytes() / len(nodes),
+                *(metric(NODE1_HTTP_PORT, name) for name in events)]
 
     start_large(chain)
     require(call("eth_getBalance", account(chain.options.accounts - 1), "latest") == "0x1", "the accounts are missing")
@@ -372,7 +374,7 @@ def grown(chain: Chain) -> Figures:
     rate = max(1, round(0.6 * chain.reference.get(SATURATED, report["finalised_per_s"])))
     before = counters()
     report, more = with_memory(chain, lambda: chain.bench(150 * chain.scale, "--rate", rate, *workload, may_lose=True), 3)
-    written, stored, checkpoints, late_rounds = (new - old for new, old in zip(counters(), before, strict=True))
+    written, stored, sent, checkpoints, late_rounds = (new - old for new, old in zip(counters(), before, strict=True))
     chain.details.append(get(NODE1_HTTP_PORT, "/metrics"))
     yield from open_loop("Steady", report)
     yield "Steady, transfers a block", report["finalised"] / report["blocks"]
@@ -380,6 +382,7 @@ def grown(chain: Chain) -> Figures:
     yield "Steady, late rounds", late_rounds
     yield "Written by a node (wchar), bytes a transfer", written / report["finalised"]
     yield "Written by a node (write_bytes), bytes a transfer", stored / report["finalised"]
+    yield "Written to the disk for each node, bytes a transfer", sent / report["finalised"]
     yield "Peak PSS of all processes, MB", max(sum(sample.values()) for sample in memory + more)
     yield "Peak PSS of a node, MB", max(sample[node] for sample in memory + more for node in nodes)
     yield "Node killed, until it votes again, s", restart_node1(chain)
