@@ -60,7 +60,7 @@ def compress(state: list[int], chunk: bytes) -> list[int]:
 
 def resume_sha256(prefix: Json, text: str) -> bytes:
     require(prefix["bytes"] % 64 == 0, "midstate")
-    state, data = prefix["state"], unhex(prefix["rest"]) + text.encode()
+    state, data = prefix["state"], bytes(prefix["rest"]) + text.encode()
     length = prefix["bytes"] + len(data)
     data += b"\x80" + bytes((55 - length) % 64) + struct.pack(">Q", 8 * length)
     for at in range(0, len(data), 64):

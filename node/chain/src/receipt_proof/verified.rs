@@ -118,6 +118,8 @@ pub enum Assumption {
     },
     /// Former validators' keys signed no other history, and this one was not abandoned.
     FormerKeys,
+    /// The trusted block proves the receipt, but not its [`Finality`]: former validators could sign the same block again.
+    Signers,
     /// The trusted block carries the record of the receipt's epoch, and the proof shows none of its validators leaving. It may
     /// omit later epochs.
     ValidatorsRemain {
@@ -133,6 +135,7 @@ impl fmt::Display for Assumption {
             Self::AcceptedLoss { epoch, height } => write!(f, "the data loss after block {height} (epoch {epoch}) was legitimately accepted"),
             Self::Restore { epoch, height } => write!(f, "the restore to block {height} (epoch {epoch}), which dropped any later blocks, was legitimate"),
             Self::FormerKeys => f.write_str("the keys of former validators were not misused, and no later restore or accepted loss dropped the block"),
+            Self::Signers => f.write_str("only for the signers and epochs shown: the keys of former validators were not misused"),
             Self::ValidatorsRemain { epoch } => write!(f, "no validator of epoch {epoch} has left since"),
         }
     }

@@ -59,13 +59,15 @@ pub fn verify(
 
     let (mut knows_genesis, mut is_ancestor, mut keys) =
         (genesis.is_some(), false, Assumption::FormerKeys);
+    let mut knows_epochs = false;
     if let Some(trusted) = trusted {
         let ancestors = walk.lowest_ancestor(trusted, &proof.headers)?..=trusted.height;
         is_ancestor = ancestors.contains(&height);
-        knows_genesis |= walk
+        knows_epochs = walk
             .blocks
             .range(ancestors)
             .any(|(_, block)| block.carries.is_some());
+        knows_genesis |= knows_epochs;
         if !is_ancestor {
             let block = walk
                 .blocks
@@ -85,6 +87,7 @@ pub fn verify(
         }
     }
     let assumptions = match is_ancestor {
+        true if knows_genesis && !knows_epochs => vec![Assumption::Signers],
         true => Vec::new(),
         false => finality
             .changes

@@ -269,6 +269,13 @@ fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
         assert_eq!(found.is_ancestor, trusted >= height);
         assert!(found.finality.is_some());
     }
+    // No ancestor with a record confirms the epochs.
+    let own = checked(
+        &saved(&chain, 13, None),
+        genesis_of(&chain),
+        trust(&chain, 13),
+    );
+    assert_eq!(own.unwrap().assumptions, [Assumption::Signers]);
     let mut unlinked = saved(&chain, 3, Some(13));
     unlinked["headers"] = json!([]);
     assert_eq!(checked(&unlinked, None, None), Err("no_trust"));
