@@ -41,6 +41,7 @@ mod name_servers;
 mod observers;
 mod offline_keys;
 mod operator;
+mod overload;
 mod own_machines;
 mod package_on_debian;
 mod partitions;

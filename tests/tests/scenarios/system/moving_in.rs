@@ -266,6 +266,15 @@ async fn nodes_join_by_state_sync_and_from_a_snapshot_at_a_high_origin() -> anyh
     for _ in 0..30 {
         transfers.push(load::transact(&validator, 0, START).await?);
     }
+    let http = &shell.0.node("node1")?.http_url;
+    wait::until("a state to serve", 2 * START, async || {
+        let checkpoints = shell
+            .0
+            .metric_at(http, "axolotl_chain_checkpoint_seconds_count");
+        ensure!(checkpoints.await? > 0, "no checkpoint yet");
+        Ok(())
+    })
+    .await?;
     // Runs an observer until it holds every block.
     let join = async |cluster: &mut Cluster, label: &str, sync: &str| {
         let mut node = cluster.hand(label)?;

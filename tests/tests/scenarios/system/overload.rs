@@ -30,7 +30,8 @@ impl Senders {
         let sign = |from: usize| {
             let (account, nonce) = (&accounts[from], self.nonces[from]);
             self.nonces[from] += 1;
-            let signed = account.transfer(self.chain_id, nonce, account.address(), U256::ZERO, FEES);
+            let signed =
+                account.transfer(self.chain_id, nonce, account.address(), U256::ZERO, FEES);
             json!([signed.raw])
         };
         (0..senders).cycle().take(count).map(sign).collect()
@@ -45,12 +46,19 @@ impl Senders {
                 _ => self.gateway.batch(method, chunk).await,
             }
         });
-        let answers: Vec<_> = stream::iter(requests).buffered(CONNECTIONS).try_concat().await?;
+        let answers: Vec<_> = stream::iter(requests)
+            .buffered(CONNECTIONS)
+            .try_concat()
+            .await?;
         let mut refused = Vec::new();
         for (transfer, answer) in transfers.iter().zip(answers) {
             match answer {
                 Ok(_) => {}
-                Err(RpcError::Refused { reason: Some(reason), message, .. }) if reason == "full" => {
+                Err(RpcError::Refused {
+                    reason: Some(reason),
+                    message,
+                    ..
+                }) if reason == "full" => {
                     ensure!(message == "txpool is full", "{message}");
                     refused.push(transfer.clone());
                 }
@@ -77,11 +85,18 @@ async fn bursts_pass_and_overload_is_refused_without_failover_or_loss() -> anyho
     let mut cluster = Cluster::start(4).await?;
     let url = cluster.start_gateway().await?.url().to_owned();
     let gateway = JsonRpc::new(&url, DEADLINE)?;
-    let mut senders = Senders { chain_id: gateway.chain_id().await?, gateway, nonces: [0; SENDERS] };
+    let mut senders = Senders {
+        chain_id: gateway.chain_id().await?,
+        gateway,
+        nonces: [0; SENDERS],
+    };
     for (accounts, batch) in [(1, 1), (1, 1_000), (SENDERS, 1), (SENDERS, 8)] {
         let burst = senders.sign(accounts, 2_000);
         let refused = senders.send(&burst, batch).await?.len();
-        ensure!(refused == 0, "{refused} refused from {accounts} senders in batches of {batch}");
+        ensure!(
+            refused == 0,
+            "{refused} refused from {accounts} senders in batches of {batch}"
+        );
         senders.all_mined().await?;
         // The gateway allows the next burst after an idle second.
         wait::span(Duration::from_secs(2)).await;
@@ -89,7 +104,11 @@ async fn bursts_pass_and_overload_is_refused_without_failover_or_loss() -> anyho
 
     let flood = senders.sign(SENDERS, CONNECTIONS * 64);
     let mut refused = senders.send(&flood, 64).await?;
-    ensure!((1..=flood.len() - 2_000).contains(&refused.len()), "{} refused", refused.len());
+    ensure!(
+        (1..=flood.len() - 2_000).contains(&refused.len()),
+        "{} refused",
+        refused.len()
+    );
     // Only refused transfers are sent again, so a lost one would leave a gap for ever.
     let resend = async {
         while !refused.is_empty() {
@@ -106,7 +125,12 @@ async fn bursts_pass_and_overload_is_refused_without_failover_or_loss() -> anyho
     tokio::time::timeout(DEADLINE, resend).await??;
     senders.all_mined().await?;
 
-    let failovers = cluster.metric_at(url.trim_end_matches('/'), "axolotl_gateway_lost_nodes_total").await?;
+    let failovers = cluster
+        .metric_at(
+            url.trim_end_matches('/'),
+            "axolotl_gateway_lost_nodes_total",
+        )
+        .await?;
     ensure!(failovers == 0, "{failovers} failovers");
     checks::same_chain(&cluster.rpcs()?).await?;
     cluster.finish().await
