@@ -1,4 +1,12 @@
 //! Unmodified clients of other languages against a cluster: the tests of `tests/clients`, in Python.
+//!
+//! The clients in `tests/clients` are Python packages, pinned in its `requirements.txt`: `web3`, `eth-account`, `rlp` and
+//! `vyper` as users have them, `pytest` to run them, and `schemathesis`, which tries to show that the registry does not answer
+//! as its OpenAPI document says.
+//!
+//! `titanoboa`, `safe-eth-py` and `eth-contract` are there as tools, and the latter two for the compiled contracts that they
+//! carry: Safes, Multicall3 and the `EntryPoint` of ERC-4337. `eth-ape` and `ape-vyper` have an environment of their own
+//! (`tests/clients/ape_project`): they want older versions of `eth-account`, `web3` and `packaging`.
 
 use std::{convert::Infallible, path::Path, time::Duration};
 

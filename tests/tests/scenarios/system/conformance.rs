@@ -1,4 +1,8 @@
 //! The chain beside Ethereum's specifications: the tests of `tests/conformance`, in Python.
+//!
+//! In its `requirements.txt`, `ethereum-execution` is Ethereum's executable specification. `coincurve`, `cryptography`,
+//! `py-ecc` and `pycryptodome` (which the specification brings along) compute what precompiled contracts must return;
+//! `jsonschema` checks answers, `eth-account` signs, and `websockets` subscribes.
 
 use std::{path::Path, time::Duration};
 
