@@ -4,6 +4,13 @@
 //! and on ports of its own, waits for conditions with deadlines ([`wait::until`]), and ends with
 //! [`Cluster::finish`]. A cluster that is dropped before that prints the ends of its logs; either
 //! way every process is killed. How many clusters run at once is set in `.config/nextest.toml`.
+//!
+//! - **Timers.** `Timers::Short` divides the registry's `Timings` and the seal veto by three. Round timeouts and a node's 10 s
+//!   settling time stay. Tests of the README's failover, replacement and recovery times use production timers.
+//! - **Waiting.** `wait::until` backs off from 20 to 200 ms. Use `until_polling` to catch a brief state or to time something
+//!   closely.
+//! - **Load.** `Load` runs flat out while a test waits for it and for a second afterwards, and slowly otherwise. `unthrottle`
+//!   lifts that.
 
 pub mod application;
 pub mod binaries;

@@ -1,4 +1,6 @@
 //! A real S3 server on loopback: SeaweedFS. `scripts/test.sh --system` puts its program on the `PATH`.
+//!
+//! Every test names its endpoint, and none uses `credentials=instance`, so AWS itself and instance roles are untested.
 
 use std::{
     fs::{self, File},

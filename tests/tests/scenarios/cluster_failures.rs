@@ -21,7 +21,7 @@ const AGAIN: Duration = Duration::from_secs(60);
 /// What a node logs when a leader has missed its round.
 const LATE_ROUND: &str = "a block needed more than one round";
 
-/// Who crashes three times within a minute is replaced; these tests are about the four that there are.
+/// A node that crashes three times within a minute is replaced; these tests need the original four.
 async fn no_third_within_a_minute(kills: &[Instant]) {
     if let Some(before_last) = kills.iter().nth_back(1) {
         wait::span(Duration::from_secs(61).saturating_sub(before_last.elapsed())).await;

@@ -1,5 +1,28 @@
-//! The playbooks of `deploy/ansible` on bare Debian servers. CI deploys the documented inventory. A soak run adds the refusals,
-//! the steps by hand, and the stages of [`operations`].
+//! The playbooks of `deploy/ansible` on bare Debian servers.
+//!
+//! The system tier deploys the inventory of docs/production.md, sends a transaction over TLS, looks for secrets as each
+//! service's user, and runs `site.yml` again, which must change nothing. The `-v` output of every run is searched for secrets.
+//! The layouts of earlier manuals, such as a chain without a registry, are in `tests/recipes`; `system::own_machines` and
+//! `system::replicas` run them.
+//!
+//! `soak.sh` runs these stages. After the first four, it deploys with offline keys, a backup and an alert webhook. Its client
+//! sends one transfer at a time, and tries one more gateway after each 500 ms without a receipt. No receipt may take more than
+//! 30 s, no acknowledged transfer may be lost, and no alert may stay open.
+//!
+//! | Stage | Covers |
+//! |---|---|
+//! | `refusals` | five mistakes that stop `site.yml` before it changes anything |
+//! | `by-hand` | the steps of docs/run-your-own.md |
+//! | `from-0.4` | a site of the playbooks of 0.4 is upgraded, rotated and restored; with that release's package in `AXOLOTL_OLD_PACKAGE`, also rolled back |
+//! | `signer` | `AUTHORITY_COMMAND`; a restore with only the backup's password |
+//! | `reboot`, `upgrade` | `reboot.yml` and `upgrade.yml`, without a quorum recovery or an alert |
+//! | `settings` | a changed setting and renewed certificates, likewise; a lost SSH connection |
+//! | `revoke` | tokens are added and revoked while a machine is unreachable |
+//! | `rebuild` | each machine in turn destroyed, and rebuilt by `site.yml` |
+//! | `replace` | a fourth machine; `remove.yml` for a live machine and a dead one |
+//! | `rotate` | after `remove.yml` and both runs of `rotate.yml`, a copy of the removed disk opens nothing |
+//! | `two-lost` | `site.yml` refuses; `restore.yml` keeps the blocks that only the survivor has |
+//! | `all-lost` | `site.yml` refuses; `restore.yml` brings back what the archive held |
 
 mod bed;
 mod by_hand;

@@ -1,7 +1,23 @@
 //! The lifetime test: a seed draws a deployment, and a sequence of what its operators do and suffer.
 //!
 //! Real processes are driven by public commands only, while a client that was funded after the genesis uses the gateway. Every
-//! step is printed as a shell command. See docs/testing.md.
+//! step is printed as a shell command. docs/testing.md says how to replay a seed.
+//!
+//! A deployment has managed or hand-started nodes, sled or etcd, and a small or large genesis. It may have zones, spares,
+//! owners, TLS and tokens. Services start and stop by the lines of `deploy/systemd`. The test checks that:
+//!
+//! - there is one chain, with every transaction that the client got a receipt for;
+//! - an accepted command takes effect, a refused one has none, and a timeout says that the outcome is unknown;
+//! - a failure causes what the status said that it would;
+//! - a halt is reported, and ends by the advice of the status; the simulator checks the same with faults that are never lifted
+//!   (`sim/liveness.rs`);
+//! - a reboot under maintenance causes no replacement and no recovery, and is refused if the quorum needs the machine;
+//! - after an outage or a random kill of the archiver, exactly one runs and catches up; in the end the archive verifies without
+//!   a gap;
+//! - afterwards zones are balanced, spares are back, and alerts are resolved.
+//!
+//! Machines are loopback addresses, and managed nodes are processes in one zone. Add an action in `lifetime/actions.rs`. That
+//! shifts every seed, so give each fault a test of its own too.
 
 mod actions;
 mod archive;
@@ -83,6 +99,9 @@ async fn live(fixed_seed: u64) -> anyhow::Result<()> {
     checks::finish(site).await
 }
 
+/// Deletes every disk twice. It restores the archive's end, and then an early block. Each time the epoch must rise, and the
+/// chain must replace a validator.
+///
 /// The second restore returns to the first timeline, and abandons the second, which has higher blocks and epochs.
 #[tokio::test]
 async fn a_site_is_restored_twice_from_one_archive() -> anyhow::Result<()> {

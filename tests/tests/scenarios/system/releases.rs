@@ -1,6 +1,17 @@
 //! The homes in `tests/releases` open with the start script, answer as before, and heal.
 //!
 //! A home names the default ports and the pids of its time. Each test therefore runs in network and pid namespaces of its own.
+//!
+//! `tests/releases` holds files of each release. They are named after its commit and never change:
+//!
+//! | File | Content | Test |
+//! |---|---|---|
+//! | `chain-COMMIT.tar.gz` | a home after a contract call and a replacement, with throwaway keys and `answers.json` | `./scripts/test.sh --system releases::` |
+//! | `chain-d929e6dd-owned.tar.gz` | an owned chain with a pending proposal, its settings files, and its store in etcd | the same |
+//! | `surface-COMMIT.txt` | one line per name in the interface | `./scripts/test.sh released_interface` |
+//!
+//! From 0.3 on, a home includes a backup, and from 0.4 on a continuous archive; the tests restore both. No Docker volumes are
+//! archived: the container test fills volumes from the home of 0.1.
 
 use std::{
     fs,

@@ -1,4 +1,17 @@
 //! `axolotl restore` on real processes, from the archive that `BACKUP_URL` keeps.
+//!
+//! | Module | Covers |
+//! |---|---|
+//! | `lost_site` | everything killed under load and deleted; consents, tokens, spares, history settings, offline keys |
+//! | `procedures` | start, take-over, recovery and forced recovery, one after the other on one chain |
+//! | `observers` | an observer with blocks that the archive lacks; a disk of an abandoned timeline |
+//! | `bad_disks` | damaged files and old copies, scripted and drawn by `AXOLOTL_SEED`, with 1, 4 and 7 validators |
+//! | `bad_archives` | a missing, cut or altered segment; another chain's archive |
+//! | `bad_buckets`, `shares` | resets, stalls, throttling and expiring keys from a proxy; Object Lock; no hard links; two users |
+//! | `buckets` | a multipart upload; a wrong password, bucket or key; no credentials |
+//!
+//! `system::docker_restore` covers Compose, and `soak.sh` restores by Helm. Retention has a seeded simulation in
+//! `tools/archive`, and the choice of a plan is checked against an oracle for all small combinations of surviving disks.
 
 mod bad_archives;
 mod bad_buckets;

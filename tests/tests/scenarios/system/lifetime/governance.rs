@@ -1,4 +1,8 @@
 //! Proposals, approvals and withdrawals between failures.
+//!
+//! The test runs a consortium. Between the approvals of a proposal it revokes a key, cuts the power, kills the registry or
+//! fails a validator; the owners must then be able to complete or withdraw the proposal. Fixed scenarios cover an owner that
+//! leaves, a mistyped administrator and the appointment of another registry.
 
 mod dead_ends;
 
