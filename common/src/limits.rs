@@ -19,6 +19,8 @@ use crate::{genesis::Timing, membership::MAX_RECORD_BYTES};
 pub const TRANSACTION_GAS_CAP: u64 = 1 << 24;
 /// Gas of a transaction that does nothing; no transaction uses less.
 pub const MIN_TRANSACTION_GAS: u64 = 21_000;
+/// Transactions that clients can send to an idle chain at once, however slow its machines are.
+pub const BURST: usize = 2_048;
 
 /// Gas that the reference machine executes in a millisecond, for the slowest input of the slowest
 /// operation under the rules of Osaka: 17 Mgas/s, the rate of P-256 signature checks (EIP-7951).

@@ -21,9 +21,6 @@ pub struct TxPoolLimits {
     pub max_nonce_gap: u64,
 }
 
-/// Transactions that clients can send to an idle chain at once, however slow the node is.
-pub const BURST: usize = 2_048;
-
 /// The part of the pool that clients of this node may fill is one over this number: by default about five blocks
 /// of transfers. The rest is for what other nodes have accepted by then: refusing that leaves gaps
 /// in the nonces of its senders, and room in blocks.

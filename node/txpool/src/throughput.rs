@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::BURST;
+use axolotl_common::limits::BURST;
 
 /// The target for the wait, and the least time over which the rate is measured.
 const WINDOW: Duration = Duration::from_secs(1);

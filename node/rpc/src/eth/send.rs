@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use axolotl_common::limits::BURST;
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError, limits::BURST};
+use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
 use serde_json::value::RawValue;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -273,3 +274,6 @@ fn refused(error: TransactionError) -> RpcError {
     };
     RpcError::server(text).because(code)
 }
+
+#[cfg(test)]
+mod tests;

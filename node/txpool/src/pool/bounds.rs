@@ -3,12 +3,13 @@
 use std::{cmp::Reverse, time::Duration};
 
 use alloy_primitives::Address;
+use axolotl_common::limits::BURST;
 use axolotl_ledger::Tx;
 
 use super::Pool;
 use crate::{
     dropped::DropReason,
-    limits::{BURST, Origin, SenderState},
+    limits::{Origin, SenderState},
     queue::{Pooled, Rank, TailKey, price},
     room::Room,
 };

@@ -1,0 +1,45 @@
+use alloy_primitives::TxKind;
+use tokio::{runtime::Builder, sync::oneshot};
+
+use super::*;
+use crate::{
+    RpcLimits,
+    call::{CallDeadline, Caller},
+    tests::Fixture,
+};
+
+#[test]
+fn admission_times_out_only_behind_the_first_burst() {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(1);
+    builder.build().unwrap().block_on(async {
+        let fixture = Fixture::new(RpcLimits::default());
+        let deadline = CallDeadline::at(std::time::Instant::now() + Duration::from_secs(3_600));
+        let call = RpcCall::new(&fixture.rpc(), Caller::default(), deadline);
+        // Leaves two permits: the first transaction outbids an empty pool, so only the second depends on its permit.
+        call.burst_permits.forget_permits(BURST - 2);
+        let to = TxKind::Call(Address::repeat_byte(7));
+        let raws = [(); 3].map(|()| fixture.sign(to, 1, Bytes::new()));
+
+        let (release, released) = oneshot::channel::<()>();
+        tokio::task::spawn_blocking(move || released.blocking_recv());
+        let stall = async {
+            // The only blocking thread stays busy until all three have waited for the timeout.
+            tokio::time::sleep(ADMISSION_TIMEOUT).await;
+            drop(release);
+        };
+        let (answers, ()) = futures::future::join(accept_all(&call, raws.to_vec()), stall).await;
+
+        let answers = answers.unwrap().into_iter();
+        let answers = answers.map(|answer| answer.map_err(|error| error.to_string()));
+        let expected = [
+            Ok(keccak256(&raws[0])),
+            Ok(keccak256(&raws[1])),
+            Err(TxPoolError::Full.to_string()),
+        ];
+        assert_eq!(answers.collect::<Vec<_>>(), expected);
+        // The pool had room, and the permits are free again.
+        assert_eq!(call.burst_permits.available_permits(), 2);
+        accept(&call, raws[2].clone()).await.unwrap();
+    });
+}
