@@ -157,7 +157,7 @@ impl Inner {
                 at_low_priority(|| {
                     layers
                         .store()
-                        .commit_paced(&frozen, &checkpoint, &mut pacer(hurry))
+                        .commit_paced(&frozen, &checkpoint, &mut pacer(hurry, PAUSE))
                 })??;
                 show(&layers)?;
                 metrics.checkpointed(began.elapsed());
@@ -215,12 +215,12 @@ impl Inner {
 }
 
 /// Returns a function that pauses the calling thread after each slice of work, until the channel closes.
-fn pacer(hurry: mpsc::Receiver<()>) -> impl FnMut() {
+fn pacer(hurry: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
     let mut slice = CpuBudget::new(WORK_SLICE);
     move || {
         if slice.left().is_zero() {
             // Nothing is ever sent.
-            let _ = hurry.recv_timeout(PAUSE);
+            let _ = hurry.recv_timeout(pause);
             slice = CpuBudget::new(WORK_SLICE);
         }
     }
@@ -234,3 +234,6 @@ fn show(layers: &super::Layers) -> Result<(), StoreError> {
     layers.thaw(base);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

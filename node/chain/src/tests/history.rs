@@ -347,3 +347,28 @@ fn pruning_by_size_frees_what_is_asked_and_no_segment_more() {
     assert!(chain.block(oldest).unwrap().is_some());
     assert_eq!(freed_by(u64::MAX, u64::MAX), 0);
 }
+
+#[test]
+fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StorageOptions {
+        segment_bytes: 64 << 10,
+        ..options(1)
+    };
+    let chain = open(dir.path(), options);
+    for height in 1..=1_200 {
+        append(&chain, block_txs(height), Vec::new());
+    }
+    let oldest_after_pruning = || {
+        chain.prune(MIN_BLOCKS, Height(u64::MAX)).unwrap();
+        chain.oldest_block()
+    };
+    // The checkpoint's thread needs this lock to finish.
+    let views = chain.inner.layers.order_views();
+    chain.publish().unwrap();
+    assert_eq!(crate::lock(&chain.inner.checkpointer).height(), 1_200);
+    assert_eq!(oldest_after_pruning(), Height(1));
+    drop(views);
+    crate::lock(&chain.inner.checkpointer).join().unwrap();
+    assert_ne!(oldest_after_pruning(), Height(1));
+}

@@ -1,0 +1,42 @@
+use super::*;
+
+/// Turns a hang into a failure.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+fn work_one_slice() {
+    let slice = CpuBudget::new(WORK_SLICE);
+    while !slice.left().is_zero() {
+        std::hint::spin_loop();
+    }
+}
+
+#[test]
+fn a_checkpoint_pauses_after_each_slice_of_work() {
+    let (_leisure, hurry) = mpsc::sync_channel(0);
+    let mut pace = pacer(hurry, PAUSE);
+    for slice in 0..2 {
+        work_one_slice();
+        let began = Instant::now();
+        pace();
+        let paused = began.elapsed();
+        assert!(paused >= PAUSE, "{paused:?} after slice {slice}");
+    }
+}
+
+#[test]
+fn a_hurried_checkpoint_stops_pausing() {
+    let (leisure, hurry) = mpsc::sync_channel(0);
+    let mut checkpointer = Checkpointer::new(0);
+    checkpointer.leisure = Some(leisure);
+    let (done, is_done) = mpsc::sync_channel(1);
+    thread::spawn(move || {
+        let mut pace = pacer(hurry, Duration::MAX);
+        for _ in 0..2 {
+            work_one_slice();
+            pace();
+        }
+        done.send(()).unwrap();
+    });
+    checkpointer.hurry();
+    assert_eq!(is_done.recv_timeout(DEADLINE), Ok(()));
+}
