@@ -89,9 +89,18 @@ impl Pace {
             .clamp(BATCH_GAS, MAX_BATCH_GAS)
     }
 
+    /// Returns the pause before the next height, which ends with a batch of `gas` or after `timeout`. Under load the timeout
+    /// runs from the start of the last block: transactions have gathered while that was decided.
+    pub(crate) fn pause(&self, now: Now, gas: u32, timeout: Duration) -> Duration {
+        let since = self.last.filter(|_| !self.is_light()).unwrap_or(now);
+        (since + timeout)
+            .saturating_sub(now)
+            .min(self.until_batch(now, gas))
+    }
+
     /// Returns the time until so much gas should have arrived for the next block. The faster of two blocks counts: one that is
     /// empty because the base fee has to fall says nothing about the load.
-    pub(crate) fn until_batch(&self, now: Now, gas: u32) -> Duration {
+    fn until_batch(&self, now: Now, gas: u32) -> Duration {
         let [last, before] = self.batch_times;
         let elapsed = now.saturating_sub(self.last.unwrap_or(now));
         (last.min(before).saturating_mul(gas) / BATCH_GAS).saturating_sub(elapsed)
@@ -174,7 +183,7 @@ mod tests {
         for _ in 0..50 {
             let backlog = per_second * now.as_micros() as u64 / 1_000_000 - included;
             let gas = pace.batch_gas(backlog as usize, fixed_fee_gas_limit);
-            now += pace.until_batch(now, gas).min(ms(250));
+            now += pace.pause(now, gas, ms(250));
             now += pace.left(now);
             pace.started(now);
             let count = per_second * now.as_micros() as u64 / 1_000_000 - included;
@@ -190,7 +199,7 @@ mod tests {
     fn the_pause_between_heights_shrinks_as_load_grows() {
         for (per_second, expected) in [
             // The whole timeout.
-            (100, 27..=27),
+            (100, 25..=25),
             // A batch, whatever the rate.
             (1_000, 236..=240),
             (10_000, 236..=240),
@@ -207,7 +216,7 @@ mod tests {
     fn batches_grow_with_the_backlog_where_the_fee_is_fixed() {
         for (per_second, gas_limit, expected) in [
             // Heights take little of the time.
-            (100, 20_400_000, 27..=27),
+            (100, 20_400_000, 25..=25),
             (1_000, 20_400_000, 236..=240),
             // Eight backlogs.
             (2_000, 20_400_000, 316..=324),
@@ -220,6 +229,20 @@ mod tests {
             let blocks = batches(per_second, Some(gas_limit));
             let is_steady = blocks.iter().all(|count| expected.contains(count));
             assert!(is_steady, "{per_second} a second: {blocks:?}");
+        }
+    }
+
+    #[test]
+    fn under_load_a_slow_height_counts_towards_the_timeout() {
+        let ms = Duration::from_millis;
+        for (transfers, height_ms, pause_ms) in [(100, 100, 150), (100, 300, 0), (1, 100, 250)] {
+            let mut pace = Pace::new(&Timing::default());
+            pace.started(ms(1_000));
+            pace.built(transfers, transfers as u64 * TRANSFER_GAS);
+            assert_eq!(
+                pace.pause(ms(1_000 + height_ms), MAX_BATCH_GAS, ms(250)),
+                ms(pause_ms)
+            );
         }
     }
 

@@ -264,7 +264,7 @@ impl Driver {
             let limits = self.current.as_ref().and_then(|c| c.start.limits);
             let gas_limit = limits.and_then(|limits| limits.fixed_fee_gas_limit);
             let gas = self.pace.batch_gas(self.backlog, gas_limit);
-            longest.min(self.pace.until_batch(self.now, gas))
+            self.pace.pause(self.now, gas, longest)
         } else {
             longest
         }
