@@ -81,19 +81,29 @@ pub(crate) fn settle(call: &Call, reply: &Reply) {
     if let (Some(ticket), Kind::Send(sent) | Kind::SendAndWait(sent)) = (&call.ticket, &call.kind) {
         ticket.release(match reply.refusal() {
             None if reply.status.is_success() => Outcome::Accepted,
-            Some(refusal) if refusal.reason() == FULL => Outcome::Full(sent.sender),
+            Some(refusal) if refusal.reason() == FULL => Outcome::Full {
+                sender: sent.sender,
+                nonce: sent.nonce,
+            },
             _ => Outcome::Failed,
         });
     }
 }
 
-/// Releases the tickets of sends that wait behind another kind of call in their batch. They are no load on the nodes, and a
-/// client could hold them by not reading its answer.
-pub(crate) fn release_waiting(calls: &mut [Call]) {
-    let rest = calls
-        .iter_mut()
-        .skip_while(|call| matches!(call.kind, Kind::Send(_) | Kind::Shed));
-    for call in rest.skip(1) {
-        call.ticket = None;
+/// Returns whether a call ends a group of its batch. A group is admitted when its turn comes: until then its sends are no load
+/// on the nodes, and a client could hold their tickets by not reading its answer.
+pub(crate) fn ends_group(call: &Call) -> bool {
+    &*call.method != "eth_sendRawTransaction"
+}
+
+/// Splits a batch by [`ends_group`].
+pub(crate) fn groups(calls: Vec<Call>) -> Vec<Vec<Call>> {
+    let mut groups: Vec<Vec<Call>> = Vec::new();
+    for call in calls {
+        match groups.last_mut() {
+            Some(group) if !group.last().is_some_and(ends_group) => group.push(call),
+            _ => groups.push(vec![call]),
+        }
     }
+    groups
 }

@@ -57,6 +57,8 @@ pub(crate) enum Kind {
     History,
     /// A read that depends on the pooled transactions of this account.
     OfAccount(Address),
+    /// The same, where the answer has its next nonce.
+    NextNonce(Address),
     /// A read of the whole pool.
     Pool,
     /// A lookup of a transaction that may be in one pool only.
@@ -193,8 +195,9 @@ impl Kind {
             Routing::Send => signed(false)?,
             Routing::SendAndWait => signed(true)?,
             Routing::Nonce if param(params, 1) != Some("pending") => state(1),
-            Routing::Nonce | Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
-            Routing::Fill => Self::OfAccount(param::<Unsigned>(params, 0)?.from),
+            Routing::Nonce => Self::NextNonce(param(params, 0)?),
+            Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
+            Routing::Fill => Self::NextNonce(param::<Unsigned>(params, 0)?.from),
             Routing::Pool => Self::Pool,
             Routing::Transaction => Self::Transaction(param(params, 0)?),
             Routing::Receipt => Self::Receipt(param(params, 0)?),
@@ -310,7 +313,7 @@ mod tests {
 
         let account = "\"0x70997970C51812dc3A010C7d01b50e0d17dc79C8\"";
         let nonce = |block: &str| kind("eth_getTransactionCount", &format!("[{account}{block}]"));
-        assert!(matches!(nonce(",\"pending\""), Kind::OfAccount(_)));
+        assert!(matches!(nonce(",\"pending\""), Kind::NextNonce(_)));
         for other in ["", ",\"latest\"", ",null"] {
             assert_eq!(nonce(other), Kind::Read, "{other}");
         }

@@ -195,7 +195,7 @@ impl Signer<'_> {
         }
         if transaction.nonce.is_none() {
             let params = json!([from, "pending"]);
-            let (method, route) = ("eth_getTransactionCount", Route::Account(from));
+            let (method, route) = ("eth_getTransactionCount", Route::NextNonce(from));
             let nonce = self
                 .relay
                 .ask_at(method, &params, &route, &self.relay.nodes.shown())

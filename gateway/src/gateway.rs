@@ -27,7 +27,7 @@ use axolotl_service::{
     rpc_access::{Grant, RpcAccess},
 };
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, stream::BoxStream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -218,20 +218,18 @@ impl Gateway {
 
     async fn answer_body(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
         let mut calls = Calls::read(&body);
-        let mut sends = Vec::new();
         for call in calls.as_mut_slice() {
             if !matches!(call.kind, Kind::Invalid(_)) {
-                let is_allowed = self.access.allows(&caller.grant, &call.method);
-                caller.grant.count(is_allowed);
-                if is_allowed && matches!(call.kind, Kind::Signed { .. }) {
-                    sends.push(call);
-                }
+                caller
+                    .grant
+                    .count(self.access.allows(&caller.grant, &call.method));
             }
         }
-        if !sends.is_empty() {
-            admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
-            admission::release_waiting(calls.as_mut_slice());
-        }
+        let first_group = calls
+            .as_mut_slice()
+            .split_inclusive_mut(admission::ends_group)
+            .next();
+        self.admit(first_group.unwrap_or_default(), &caller).await;
         if caller.may_cache_nonces {
             self.receipts.note_nonce_reads(calls.as_mut_slice());
         }
@@ -258,7 +256,8 @@ impl Gateway {
                     return reply.addressed_to_all(ids);
                 }
                 if calls.iter().all(|call| call.id.is_none()) {
-                    for call in calls {
+                    for mut call in calls {
+                        self.admit(std::slice::from_mut(&mut call), &caller).await;
                         self.answer_one(&call, &caller, seen).await;
                     }
                     return Reply::nothing();
@@ -279,18 +278,48 @@ impl Gateway {
                     1
                 };
                 let gateway = self.clone();
-                let runs = batch::runs(calls, |call| {
-                    self.access.allows(&caller.grant, &call.method)
-                });
-                let replies = futures::stream::iter(runs).map(move |run| {
-                    let (gateway, caller) = (gateway.clone(), caller.clone());
-                    async move { gateway.answer_run(&run, &caller, seen).await }
-                });
+                let replies = self
+                    .clone()
+                    .admitted_runs(calls, caller.clone())
+                    .map(move |run| {
+                        let (gateway, caller) = (gateway.clone(), caller.clone());
+                        async move { gateway.answer_run(&run, &caller, seen).await }
+                    });
                 let replies = replies.buffered(at_once).flat_map(futures::stream::iter);
                 // The head header precedes the body, so it covers only members that have run.
                 Reply::batch(replies.boxed()).prefetch().await
             }
         }
+    }
+
+    /// Admits or sheds the sends among these calls, unless that has been done.
+    async fn admit(&self, calls: &mut [Call], caller: &Caller) {
+        let is_send = |call: &&mut Call| {
+            matches!(call.kind, Kind::Signed { .. })
+                && self.access.allows(&caller.grant, &call.method)
+        };
+        let sends: Vec<_> = calls.iter_mut().filter(is_send).collect();
+        if !sends.is_empty() {
+            admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
+            if caller.may_cache_nonces {
+                self.receipts.note_nonce_reads(calls);
+            }
+        }
+    }
+
+    /// Returns the [`batch::runs`] of a batch, and admits each group as its first run is taken.
+    fn admitted_runs(self, calls: Vec<Call>, caller: Caller) -> BoxStream<'static, Vec<Call>> {
+        let groups = futures::stream::iter(admission::groups(calls));
+        let runs = groups.then(move |mut group| {
+            let (gateway, caller) = (self.clone(), caller.clone());
+            async move {
+                gateway.admit(&mut group, &caller).await;
+                batch::runs(group, |call| {
+                    gateway.access.allows(&caller.grant, &call.method)
+                })
+            }
+        });
+        runs.flat_map(futures::stream::iter).boxed()
     }
 
     /// Answers one of [`batch::runs`].
@@ -360,11 +389,12 @@ impl Gateway {
             Kind::Read | Kind::History => Route::Read,
             Kind::ByAddress => Route::ByAddress,
             Kind::Once => Route::Once,
+            Kind::NextNonce(account) => Route::NextNonce(*account),
             Kind::OfAccount(account) => Route::Account(*account),
             Kind::Pool => node_of(relay.sent().last_sender(Instant::now())),
             Kind::Transaction(hash) => node_of(relay.sent().sender(Instant::now(), hash)),
             Kind::Invalid(error) => return Err(error.clone().into()),
-            // Its method was not allowed when the request arrived.
+            // Its method was not allowed at the admission.
             Kind::Signed { .. } => return Err(not_allowed(call)),
             Kind::Shed => return Err(admission::full().into()),
             Kind::Send(sent) => {

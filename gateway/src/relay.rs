@@ -21,6 +21,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
+use self::resubmit::Resubmissions;
 use crate::{
     call::request,
     client::{Client, Probe},
@@ -37,6 +38,8 @@ pub(crate) const NODE_WAIT: Duration = Duration::from_secs(5);
 const WHOLE_ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// Pause before the nodes are asked once more after none of them answered.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
+const AWAITS_ROOM: &str =
+    "accepted transactions are waiting for room in the pool of another node; try again";
 
 /// Which nodes may answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +60,8 @@ pub(crate) enum Route {
     Once,
     /// The node of this account, then others: a question about its pending transactions.
     Account(Address),
+    /// The same, but only a node that has all of its acknowledged transactions.
+    NextNonce(Address),
     /// The same for a transaction of the account.
     Send {
         sender: Address,
@@ -83,6 +88,7 @@ pub(crate) struct Upstream {
     sent: Mutex<SentTable>,
     /// Held while the transactions of a failed node are handed to others; a question for a nonce waits for that.
     rescue: tokio::sync::Mutex<()>,
+    resubmissions: Resubmissions,
     /// Keeps concurrent calls from resending the same transactions.
     catching_up: tokio::sync::Mutex<()>,
 }
@@ -112,6 +118,7 @@ impl Relay {
             cheap_reads: ReadCount::default(),
             sent: Mutex::default(),
             rescue: tokio::sync::Mutex::default(),
+            resubmissions: Resubmissions::default(),
             catching_up: tokio::sync::Mutex::default(),
         });
         Self {
@@ -151,6 +158,7 @@ impl Relay {
                 Route::Pool => self.nodes.for_pool(seen),
                 Route::Batch => self.nodes.for_batches(seen),
                 Route::Account(account)
+                | Route::NextNonce(account)
                 | Route::Send {
                     sender: account, ..
                 } => {
@@ -271,12 +279,21 @@ impl Relay {
         may_have_arrived: &mut bool,
     ) -> Result<Reply, Silence> {
         if let Route::Account(account)
+        | Route::NextNonce(account)
         | Route::Send {
             sender: account, ..
         } = route
-            && let Some(behind) = self.catch_up(node, account, seen).await?
         {
-            return Ok(behind);
+            let lacks_some = match self.catch_up(node, account, seen).await? {
+                Some(refusal) if is_behind(&refusal) => return Ok(refusal),
+                refusal => refusal.is_some(),
+            };
+            // The node would hand out the nonce of an acknowledged transaction again.
+            if matches!(route, Route::NextNonce(_))
+                && (lacks_some || self.resubmissions.has(account))
+            {
+                return Ok(Reply::unavailable(AWAITS_ROOM));
+            }
         }
         let reply = match route {
             Route::Send {
@@ -370,7 +387,7 @@ impl Relay {
     }
 
     /// Sends a node those recent transactions of an account that other nodes accepted: gossip may be slower than the
-    /// client. Returns the node's reply if it is behind or busy.
+    /// client. Returns the node's reply if it is behind, busy or full.
     async fn catch_up(
         &self,
         node: &Arc<Node>,
@@ -388,13 +405,8 @@ impl Relay {
                 return Ok(None);
             };
             for call in calls.values() {
-                let mut reply = self.call(node, call, seen).await?;
-                // Without this transaction, the node would hand out its nonce again.
-                while is_refused_for(&reply, &[FULL]) {
-                    sleep(ROUND_PAUSE).await;
-                    reply = self.call(node, call, seen).await?;
-                }
-                if is_behind(&reply) {
+                let reply = self.call(node, call, seen).await?;
+                if is_behind(&reply) || is_refused_for(&reply, &[FULL]) {
                     return Ok(Some(reply));
                 }
             }
@@ -476,7 +488,7 @@ fn is_behind(reply: &Reply) -> bool {
 fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
     let has_more_pool = node.is_ready() && !other.is_ready();
     match route {
-        Route::Pool | Route::Account(_) => has_more_pool,
+        Route::Pool | Route::Account(_) | Route::NextNonce(_) => has_more_pool,
         Route::ByAddress | Route::Batch => {
             has_more_pool || (node.holds_all() && !other.holds_all())
         }
@@ -501,7 +513,7 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
     let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
         Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
-        Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) => {
+        Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) | Route::NextNonce(_) => {
             &[BLOCK_NOT_HELD, STATE_NOT_HELD]
         }
         Route::Batch | Route::Validate | Route::Once => return is_behind(reply),

@@ -319,6 +319,11 @@ impl Reply {
     /// The answer where no node can be called.
     pub(crate) fn no_node() -> Self {
         let text = "no node of the chain is available; try again, and check `axolotl status` if this persists";
+        Self::unavailable(text)
+    }
+
+    /// The answer to a call that may succeed later.
+    pub(crate) fn unavailable(text: &str) -> Self {
         Self {
             status: StatusCode::SERVICE_UNAVAILABLE,
             ..Self::error(None, ErrorKind::Internal, text)

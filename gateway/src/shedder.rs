@@ -8,6 +8,7 @@ use std::{
 };
 
 use alloy_primitives::Address;
+use axolotl_common::limits::BURST;
 
 /// The address of a client; `None` where it is unknown.
 pub(crate) type ClientAddress = Option<IpAddr>;
@@ -16,8 +17,6 @@ pub(crate) type ClientAddress = Option<IpAddr>;
 const WINDOW: Duration = Duration::from_millis(250);
 /// So many may always be in flight: a full request to each of four nodes.
 const MIN_LIMIT: usize = 512;
-/// Transactions beyond the limit that pass before any is shed. A count, so that a burst passes however slow the machine is.
-const BURST: usize = 2_048;
 /// An overload has ended when no request exceeded the limit for this long.
 const CALM_INTERVAL: Duration = Duration::from_secs(1);
 /// Transactions shed for each that found a pool full: only one refusal in nine then costs a recovery and a call.
@@ -29,8 +28,11 @@ const NONCE_TTL: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
     Accepted,
-    /// The node had no room for this sender's transaction.
-    Full(Address),
+    /// The node had no room for it.
+    Full {
+        sender: Address,
+        nonce: u64,
+    },
     /// Refused for another reason, or abandoned.
     Failed,
 }
@@ -65,7 +67,7 @@ pub(crate) struct Shedder {
     lowest_tip: Option<u128>,
     /// Transactions still to be shed, and when a pool was last full.
     back_off: HashMap<ClientAddress, (usize, Instant)>,
-    /// Transactions that arrived beyond the limit during this overload.
+    /// Transactions that arrived beyond the limit during this overload. The first [`BURST`] of them pass.
     excess: usize,
     last_excess: Instant,
     next_nonces: HashMap<Address, (u64, Instant)>,
@@ -104,7 +106,7 @@ impl Shedder {
         }
     }
 
-    /// Decides on a request with `count` transactions as a whole, so that a batch is not cut between two nonces.
+    /// Decides on `count` consecutive sends as a whole, so that they are not cut between two nonces.
     pub(crate) fn decide(&mut self, now: Instant, client: ClientAddress, count: usize) -> Pass {
         self.advance(now);
         let backs_off = self.back_off.get_mut(&client).is_some_and(|(left, _)| {
@@ -167,11 +169,16 @@ impl Shedder {
         }
         match outcome {
             Outcome::Accepted => self.window.accepted += 1,
-            Outcome::Full(sender) if self.window.refused.insert(sender) => {
-                let (left, at) = self.back_off.entry(client).or_insert((0, now));
-                (*left, *at) = (*left + BACK_OFF, now);
+            Outcome::Full { sender, nonce } => {
+                if let Some((next, _)) = self.next_nonces.get_mut(&sender) {
+                    *next = nonce.min(*next);
+                }
+                if self.window.refused.insert(sender) {
+                    let (left, at) = self.back_off.entry(client).or_insert((0, now));
+                    (*left, *at) = (*left + BACK_OFF, now);
+                }
             }
-            Outcome::Full(_) | Outcome::Failed => {}
+            Outcome::Failed => {}
         }
     }
 }

@@ -523,6 +523,25 @@ async fn what_a_failed_node_accepted_waits_for_room_in_a_full_pool() {
 }
 
 #[tokio::test]
+async fn no_nonce_is_handed_out_twice_while_pools_stay_full() {
+    let mut nodes = [Node::start(1), Node::start(1)];
+    let client = Client::before(&[&nodes[0], &nodes[1]]).await;
+    client.send().await;
+    nodes.sort_by_key(|node| node.chain().pool.len());
+    let [other, took] = nodes;
+    other.chain().full_for = usize::MAX;
+    took.fail().await;
+    let from = client.call("eth_accounts", json!([])).await[0].clone();
+    let (method, params) = ("eth_getTransactionCount", json!([from, "pending"]));
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+    let answer = client.post(&call).await.to_string();
+    assert!(answer.contains("waiting for room"), "{answer}");
+    assert_eq!(client.call("txpool_contentFrom", json!([from])).await, 0);
+    other.chain().full_for = 0;
+    assert_eq!(client.call(method, params).await, "0x1");
+}
+
+#[tokio::test]
 async fn transactions_go_where_others_get_them() {
     let nodes = [Node::start(1), Node::start(1)];
     nodes.iter().for_each(|node| node.chain().is_alone = true);

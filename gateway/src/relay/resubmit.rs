@@ -1,6 +1,10 @@
 //! Resubmits what a failed node has acknowledged to other nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use alloy_primitives::Address;
 use axolotl_common::head_mark::HeadMark;
@@ -24,8 +28,39 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Calls by sender and nonce.
 type Backlog = BTreeMap<Address, BTreeMap<u64, Bytes>>;
 
+/// For each sender, the number of backlogs that it is in.
+#[derive(Default)]
+pub(super) struct Resubmissions(Mutex<HashMap<Address, usize>>);
+
+impl Resubmissions {
+    fn counts(&self) -> MutexGuard<'_, HashMap<Address, usize>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the sender has acknowledged transactions that may be in no pool.
+    pub(super) fn has(&self, sender: &Address) -> bool {
+        self.counts().contains_key(sender)
+    }
+
+    fn begin(&self, sender: Address) {
+        *self.counts().entry(sender).or_default() += 1;
+    }
+
+    fn end(&self, sender: Address) {
+        if let Entry::Occupied(mut count) = self.counts().entry(sender) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+}
+
 /// Makes one attempt, and continues in the background with the transactions that no node took.
 pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
+    for sender in backlog.keys() {
+        relay.resubmissions.begin(*sender);
+    }
     attempt(relay, &mut backlog).await;
     let (relay, node) = (relay.clone(), failed.place.name.clone());
     tokio::spawn(async move {
@@ -33,6 +68,9 @@ pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
         while !backlog.is_empty() {
             if Instant::now() >= deadline {
                 tracing::warn!(%node, "some of its transactions are waiting for it to return");
+                for sender in backlog.keys() {
+                    relay.resubmissions.end(*sender);
+                }
                 return;
             }
             sleep(RETRY_INTERVAL).await;
@@ -51,7 +89,9 @@ async fn attempt(relay: &Relay, backlog: &mut Backlog) {
         .count();
     // After a timeout, the rest is still in the backlog.
     let _ = timeout(ATTEMPT_TIMEOUT, all).await;
-    backlog.retain(|_, calls| !calls.is_empty());
+    for (sender, _) in backlog.extract_if(.., |_, calls| calls.is_empty()) {
+        relay.resubmissions.end(sender);
+    }
 }
 
 /// Stops at the first call that no node takes: a busy node refuses what is behind a gap.

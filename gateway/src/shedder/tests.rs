@@ -3,6 +3,10 @@ use std::net::Ipv4Addr;
 use super::*;
 
 const TIP: u128 = 7;
+const FULL: Outcome = Outcome::Full {
+    sender: Address::ZERO,
+    nonce: 4,
+};
 const OTHER: ClientAddress = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
 
 /// Offers batches until one is shed, and returns how many transactions passed.
@@ -66,7 +70,7 @@ fn higher_tips_and_other_clients_pass_within_bounds() {
 #[test]
 fn a_full_pool_backs_its_client_off_once_for_each_sender() {
     let (mut shedder, now) = overloaded();
-    drain(&mut shedder, now, Outcome::Full(Address::ZERO));
+    drain(&mut shedder, now, FULL);
     assert_eq!(shedder.decide(now, OTHER, 1), Pass::All);
     assert_eq!(shedder.decide(now, None, BACK_OFF), Pass::Above(TIP));
     assert_eq!(shedder.decide(now, None, 1), Pass::All);
@@ -79,4 +83,13 @@ fn a_nonce_behind_a_shed_one_is_shed_too() {
     assert_eq!(passed, [true, false, true, true, true]);
     shedder.advance(now + NONCE_TTL);
     assert!(shedder.follow_nonce(now + NONCE_TTL, Address::ZERO, 9));
+}
+
+#[test]
+fn a_nonce_behind_one_that_a_node_refused_is_shed() {
+    let (mut shedder, now) = overloaded();
+    assert!(shedder.follow_nonce(now, Address::ZERO, 4));
+    shedder.leave(now, None, FULL);
+    let passed = [5, 4, 5].map(|nonce| shedder.follow_nonce(now, Address::ZERO, nonce));
+    assert_eq!(passed, [false, true, true]);
 }

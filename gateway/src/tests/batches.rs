@@ -34,17 +34,20 @@ fn outcome(answer: &Value) -> Value {
     result.unwrap_or(&answer["error"]["message"]).clone()
 }
 
-/// Sends one call as a client that has seen this head, and returns its outcome. The gateway is called directly, so that
-/// joined calls all arrive before the first is answered.
-pub(super) async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
-    let caller = Caller {
+fn anonymous() -> Caller {
+    Caller {
         client: None,
         subscriber: None,
         may_cache_nonces: false,
         grant: Default::default(),
-    };
+    }
+}
+
+/// Sends one call as a client that has seen this head, and returns its outcome. The gateway is called directly, so that
+/// joined calls all arrive before the first is answered.
+pub(super) async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
     let body = call.to_string().into();
-    let reply = client.gateway.answer(body, caller, seen).await;
+    let reply = client.gateway.answer(body, anonymous(), seen).await;
     let answer: Value = serde_json::from_slice(reply.text().unwrap()).unwrap_or_default();
     assert_eq!(answer["id"], call["id"]);
     outcome(&answer)
@@ -239,17 +242,11 @@ async fn overload_sheds_new_transactions_but_no_resend() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (hashes, calls) = in_sequence(&client, 3).await;
-    let caller = Caller {
-        client: None,
-        subscriber: None,
-        may_cache_nonces: false,
-        grant: Default::default(),
-    };
     let seen = client.gateway.newest(None);
     let answer = |calls: &[Value]| {
         client
             .gateway
-            .answer(json!(calls).to_string().into(), caller.clone(), seen)
+            .answer(json!(calls).to_string().into(), anonymous(), seen)
     };
     assert_eq!(send_at(&client, &calls[0], seen).await, json!(hashes[0]));
 
@@ -274,4 +271,28 @@ async fn overload_sheds_new_transactions_but_no_resend() {
     assert_eq!(node.chain().pool, hashes[..1]);
     drop(stalled);
     assert_eq!(send_at(&client, &calls[1], seen).await, json!(hashes[1]));
+}
+
+#[tokio::test]
+async fn sends_behind_a_read_are_admitted_when_their_turn_comes() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (_, calls) = in_sequence(&client, 1).await;
+    let answer = |calls: Value| {
+        let seen = client.gateway.newest(None);
+        Box::pin(
+            client
+                .gateway
+                .answer(calls.to_string().into(), anonymous(), seen),
+        )
+    };
+    let read = json!({ "jsonrpc": "2.0", "id": 9, "method": "eth_blockNumber" });
+    let mut waiting = answer(json!([read, calls[0]]));
+    assert!((&mut waiting).now_or_never().is_none());
+    let mut stalled = [(); 3].map(|()| answer(json!(vec![&calls[0]; 1_000])));
+    for request in &mut stalled {
+        assert!(request.now_or_never().is_none());
+    }
+    let answers: Vec<Value> = serde_json::from_slice(waiting.await.text().unwrap()).unwrap();
+    assert_eq!(outcome(&answers[1]), "txpool is full");
 }

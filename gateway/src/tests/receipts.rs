@@ -49,6 +49,31 @@ async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonc
 }
 
 #[tokio::test]
+async fn a_send_behind_a_read_restarts_the_delay() {
+    let (node, delay) = (Node::start(1), Duration::from_secs(5));
+    let client = Client::with(&[&node], |args| args.receipt_delay = delay).await;
+    let from = client.call("eth_accounts", json!([])).await[0].clone();
+    let transfer = json!([{ "from": from, "to": from }]);
+    let signed = client.call("eth_signTransaction", transfer).await;
+    client.call("eth_getTransactionCount", json!([from])).await;
+    // Sets the read and the send apart.
+    tokio::time::sleep(delay / 20).await;
+    let sent_at = Instant::now();
+    let as_ethers = json!([
+        { "jsonrpc": "2.0", "id": 1, "method": "eth_blockNumber" },
+        { "jsonrpc": "2.0", "id": 2, "method": "eth_sendRawTransaction", "params": [signed["raw"]] },
+    ]);
+    let hash = client.post(&as_ethers).await[1]["result"].clone();
+    assert_eq!(
+        client
+            .call("eth_getTransactionReceipt", json!([hash]))
+            .await,
+        "a receipt"
+    );
+    assert!(sent_at.elapsed() >= delay);
+}
+
+#[tokio::test]
 async fn a_synchronous_send_ends_with_the_receipt_or_its_timeout() {
     for (is_mined, timeout_ms) in [(true, 30_000), (false, 1)] {
         let node = Node::start(4);
