@@ -97,7 +97,6 @@ impl Migration {
             dao,
             recorded,
         };
-        migration.wait_for_history().await?;
         // The old node's own block at that height must not show.
         checks::reach(&history, origin).await?;
         let stray = history.block(origin).await?.context("no later block")?;
@@ -111,18 +110,8 @@ impl Migration {
         Ok(migration)
     }
 
-    /// Waits until the gateway has checked the old node.
-    async fn wait_for_history(&self) -> anyhow::Result<()> {
-        wait::until("the old head", START, async || {
-            let block = self.dao.app.rpc.block(self.origin - 1).await?;
-            block.map(drop).context("it is null")
-        })
-        .await
-    }
-
     /// Checks that the application notices nothing.
     async fn check(&mut self) -> anyhow::Result<()> {
-        self.wait_for_history().await?;
         let gateway = self.dao.app.rpc.clone();
         for (method, params, expected) in &self.recorded {
             let found = gateway
