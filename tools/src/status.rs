@@ -65,7 +65,8 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let target = args.chain.find(sources, Purpose::Read)?;
     let registry = args
         .chain
-        .reader(&target, sources)?
+        .reader(&target, sources)
+        .map_err(|error| without_registry::with_full_disk(error, &target))?
         .with_timeout(args.timeout);
     let mut value = match registry.read("/status").await {
         Ok(value) => value,

@@ -19,7 +19,10 @@ use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
 
-use crate::locate;
+use crate::{
+    local::home::Home,
+    locate::{ChainArgs, Purpose, Target},
+};
 
 pub use self::judge::{Finding, Verdict};
 
@@ -34,7 +37,7 @@ pub struct DoctorArgs {
     /// The node runs standalone: skip the registry checks.
     #[arg(long)]
     without_registry: bool,
-    /// Data directory of the node; if unset, the current directory's disk is checked.
+    /// Data directory of the node; if unset, the disk of the chain's home or the current directory is checked.
     #[arg(long, env = "DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Address that the node listens on.
@@ -70,7 +73,7 @@ pub struct DoctorArgs {
 
 impl DoctorArgs {
     /// Examines a node of the local chain that was found, unless one is named: the default ports may be another chain's.
-    async fn follow(&mut self, registry: &RegistryClient, sources: &Sources) {
+    async fn follow(&mut self, registry: &RegistryClient, home: Option<&Home>, sources: &Sources) {
         let is_named = |name| sources.get(axolotl_settings::Role::Node, name).is_some();
         if self.registry.named().is_some()
             || registry.urls().current() == DEFAULT_REGISTRY_URL
@@ -90,6 +93,8 @@ impl DoctorArgs {
             .find_map(|node| Some((node.port, port(&node.http_url)?, port(url_of(node))?)));
         if let Some(ports) = ports {
             (self.port, self.http_port, self.rpc_port) = ports;
+        } else if let Some(description) = home.and_then(Home::description) {
+            self.rpc_port = description.port;
         }
     }
 }
@@ -107,15 +112,27 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         .take()
         .filter(|file| !file.as_os_str().is_empty());
     args.registry.ca = ca.or(args.join_token_file.take().filter(names_ca));
-    let registry = match locate::registry(&args.registry, sources) {
-        _ if args.without_registry => None,
-        found => Some(found?.with_timeout(args.timeout)),
+    let chain = ChainArgs {
+        registry: args.registry.clone(),
+        ..ChainArgs::of_settings(sources)
+    };
+    let target = (!args.without_registry)
+        .then(|| chain.find(sources, Purpose::Read))
+        .transpose()?;
+    let registry = match &target {
+        Some(target) => Some(chain.reader(target, sources)?.with_timeout(args.timeout)),
+        None => None,
+    };
+    let home = match (&target, args.registry.local.home.as_deref()) {
+        (Some(Target::Local(local)), _) => local.data_dir().and_then(Home::of_registry),
+        (_, Some(path)) => Home::new(Some(path)).ok().filter(Home::is_marked),
+        (_, None) => None,
     };
     if let Some(registry) = &registry {
-        args.follow(registry, sources).await;
+        args.follow(registry, home.as_ref(), sources).await;
     }
     let turning = output::spinner("looking");
-    let facts = observe::observe(&args, registry.as_ref()).await?;
+    let facts = observe::observe(&args, registry.as_ref(), home.as_ref().map(Home::path)).await?;
     turning.finish_and_clear();
     let findings = judge::judge(&facts);
     let failed = findings

@@ -139,6 +139,7 @@ pub struct DiskFacts {
 pub async fn observe(
     args: &DoctorArgs,
     asked: Option<&registry::RegistryClient>,
+    home: Option<&Path>,
 ) -> anyhow::Result<Facts> {
     let host = asked_at(args.bind_addr);
     let at = |port: u16| SocketAddr::new(host, port);
@@ -164,7 +165,7 @@ pub async fn observe(
             p2p: (args.port, p2p),
         },
         node,
-        disk: disk(args.data_dir.as_deref()),
+        disk: disk(args.data_dir.as_deref(), home),
         stored_genesis: args.data_dir.as_deref().and_then(stored_genesis),
         template,
     })
@@ -191,7 +192,7 @@ async fn rpc_answer(
 async fn gateway(answer: reqwest::Response) -> Option<bool> {
     let is_ready = answer.status().is_success();
     let text = answer.text().await.ok()?;
-    matches!(text.trim(), "ok" | "no node is reachable").then_some(is_ready)
+    matches!(text.trim(), "ok" | "no node is available").then_some(is_ready)
 }
 
 /// Compares the registry's genesis with the template that is named.
@@ -367,13 +368,13 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
     }
 }
 
-fn disk(data_dir: Option<&Path>) -> DiskFacts {
-    let path = data_dir.unwrap_or(Path::new("."));
+fn disk(data_dir: Option<&Path>, home: Option<&Path>) -> DiskFacts {
+    let path = data_dir.or(home).unwrap_or(Path::new("."));
     let free_bytes = rustix::fs::statvfs(path)
         .map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
         .map_err(|error| Unseen::new(std::io::Error::from(error)));
     DiskFacts {
-        path: path.to_owned(),
+        path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
         is_data_dir: data_dir.is_some(),
         free_bytes,
         writable: rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok(),

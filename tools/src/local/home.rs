@@ -18,7 +18,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
 use axolotl_genesis::read_served;
@@ -26,7 +26,7 @@ use axolotl_storage::{
     DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there, genesis_file::staged::SUMMARY_FILE,
 };
 use rustix::{
-    fs::{FlockOperation, flock},
+    fs::{FlockOperation, flock, statvfs},
     process::geteuid,
 };
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,8 @@ use super::site::REMEMBERED;
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;
+/// With less free space a disk counts as full: the registry starts no node on it.
+const FULL_BYTES: u64 = 32 << 20;
 /// Directory in which a restart from a snapshot is prepared.
 pub(crate) const STAGING: &str = "from-snapshot";
 /// Directory that keeps what a restore has replaced.
@@ -111,6 +113,18 @@ pub(crate) fn quoted(text: &str) -> String {
     }
 }
 
+/// Explains a failed write, with the remedy that fits its cause.
+fn write_error(path: &Path, error: &io::Error) -> anyhow::Error {
+    let remedy = match error.kind() {
+        io::ErrorKind::PermissionDenied => "; run this as the user who created the home",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "; free some space and try again"
+        }
+        _ => "",
+    };
+    anyhow!("{}: {error}{remedy}", path.display())
+}
+
 impl Home {
     /// Returns the home in `path`; without one, the user's.
     ///
@@ -136,6 +150,20 @@ impl Home {
             ))
         );
         Ok(Self { path })
+    }
+
+    /// Returns the home that a registry's data directory belongs to, if any.
+    pub(crate) fn of_registry(data_dir: &Path) -> Option<Self> {
+        let path = canonical(data_dir.parent()?).ok()?;
+        Some(Self { path }).filter(|home| data_dir.ends_with("registry") && home.is_marked())
+    }
+
+    /// Whether the home's disk is full.
+    pub(crate) fn is_full(&self) -> bool {
+        // Some file systems report no size at all.
+        statvfs(self.path()).is_ok_and(|disk| {
+            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES
+        })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -232,7 +260,11 @@ impl Home {
         let new = self.join("home.json.new");
         fs::write(&new, serde_json::to_vec_pretty(description)?)
             .and_then(|()| fs::rename(&new, &path))
-            .with_context(|| format!("{}: run this as the user who created it", path.display()))
+            .map_err(|error| {
+                // It may never have been created.
+                let _ = fs::remove_file(&new);
+                write_error(&path, &error)
+            })
     }
 
     /// Takes the lock for `doing`, `start` or `stop`. Waits while another run has it. A stop makes no home: it gets no
@@ -266,13 +298,7 @@ impl Home {
             let mut file = match opened {
                 // Another stop has just removed the directory.
                 Err(_) if !self.path.exists() => continue,
-                Err(error) => {
-                    bail!(
-                        "{}: {error}; run this as the user who created {}",
-                        path.display(),
-                        self.path.display()
-                    )
-                }
+                Err(error) => return Err(write_error(&path, &error)),
                 Ok(file) => file,
             };
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -297,7 +323,8 @@ impl Home {
                 }
                 file.set_len(0)?;
                 file.rewind()?;
-                writeln!(file, "{doing}, process {}", std::process::id())?;
+                writeln!(file, "{doing}, process {}", std::process::id())
+                    .map_err(|error| write_error(&path, &error))?;
                 return Ok(Some(Lock(file)));
             }
         }

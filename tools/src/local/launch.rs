@@ -4,7 +4,8 @@ use std::{
     collections::HashMap,
     ffi::{OsStr, OsString},
     fs::File,
-    os::unix::{ffi::OsStrExt, process::CommandExt},
+    io::Write,
+    os::unix::{ffi::OsStrExt, fs::FileExt, process::CommandExt},
     path::{Path, PathBuf},
     process::Stdio,
 };
@@ -135,13 +136,41 @@ impl Launch {
 
     /// Returns a command that appends to `log`, out of reach of this terminal's interrupts.
     pub(crate) fn background(&self, log: &Path) -> anyhow::Result<Command> {
-        let file = File::options().create(true).append(true).open(log);
-        let file = file.with_context(|| log.display().to_string())?;
+        let file = File::options()
+            .create(true)
+            .read(true)
+            .append(true)
+            .open(log);
+        let mut file = file.with_context(|| log.display().to_string())?;
+        // A full disk may have cut off the last line, and may still be full.
+        let (mut last, offset) = ([0], file.metadata()?.len().saturating_sub(1));
+        if file.read_exact_at(&mut last, offset).is_ok() && last != *b"\n" {
+            let _ = file.write_all(b"\n");
+        }
         let mut command = self.command();
         command
             .stdout(file.try_clone()?)
             .stderr(file)
             .process_group(0);
         Ok(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_log_continues_on_a_new_line() {
+        let directory = tempfile::tempdir().unwrap();
+        let log = directory.path().join("log");
+        let launch = Launch::own(&[], Environment::new(), directory.path()).unwrap();
+        for (before, after) in [("", ""), ("cut", "cut\n"), ("whole\n", "whole\n")] {
+            fs::write(&log, before).unwrap();
+            launch.background(&log).unwrap();
+            assert_eq!(fs::read_to_string(&log).unwrap(), after);
+        }
     }
 }

@@ -8,19 +8,31 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::StatusArgs;
-use crate::locate::{self, Target};
+use crate::{
+    local::{home::Home, members},
+    locate::{self, Target},
+};
 
-/// Adds to the registry's error whether a node behind the gateway gets blocks.
+/// Adds to the registry's error what the home shows, and whether a node behind the gateway gets blocks.
 pub(super) async fn explain(
     error: anyhow::Error,
     target: &Target,
     args: &StatusArgs,
     sources: &Sources,
 ) -> anyhow::Error {
-    let Ok(Some(node)) = timeout(args.timeout, ask_gateway(target, args, sources)).await else {
-        return error;
+    let error = match home_of(target).filter(awaits_restart) {
+        // The other lines advise starting a chain.
+        Some(home) => anyhow!(
+            "{}\nThe registry exited while its supervisor is running; see `axolotl logs registry --home {}`.",
+            error.to_string().lines().next().unwrap_or_default(),
+            home.quoted()
+        ),
+        None => error,
     };
-    match node.halted {
+    let Ok(Some(node)) = timeout(args.timeout, ask_gateway(target, args, sources)).await else {
+        return with_full_disk(error, target);
+    };
+    let error = match node.halted {
         Some(halt) => {
             anyhow!("No new blocks: {halt}. If machines are off, switch them on.\n{error:#}")
         }
@@ -28,7 +40,31 @@ pub(super) async fn explain(
             "{error:#}\nThe gateway responds, and its node is at block {}.",
             node.height
         ),
+    };
+    with_full_disk(error, target)
+}
+
+/// Puts a full disk first, since no other remedy works until there is space.
+pub(super) fn with_full_disk(error: anyhow::Error, target: &Target) -> anyhow::Error {
+    match home_of(target).filter(Home::is_full) {
+        Some(home) => anyhow!(
+            "the disk of {} is full; free some space or enlarge it, and keep the nodes' data\n{error:#}",
+            home.path().display()
+        ),
+        None => error,
     }
+}
+
+fn home_of(target: &Target) -> Option<Home> {
+    match target {
+        Target::Local(chain) => Home::of_registry(chain.data_dir()?),
+        Target::Url { .. } => None,
+    }
+}
+
+fn awaits_restart(home: &Home) -> bool {
+    let runs = |role| members::find(home, role).is_some();
+    runs(members::Role::Supervisor) && !runs(members::Role::Registry)
 }
 
 async fn ask_gateway(

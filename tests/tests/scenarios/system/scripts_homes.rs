@@ -11,6 +11,8 @@ use tokio::{
     process::{Child, Command},
 };
 
+use super::tmpfs::Tmpfs;
+
 const START_SCRIPT: &str = "start-auto-scaling.sh";
 const STOP_SCRIPT: &str = "stop-auto-scaling.sh";
 /// A run of a script must end within this, another run that it waits for included.
@@ -585,4 +587,52 @@ async fn a_chain_whose_home_was_taken_away_still_runs() -> anyhow::Result<()> {
     chain.nothing_lives()?;
     ensure!(!chain.home.exists(), "the wipe left something");
     chain.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_doctor_and_up_name_a_full_disk() -> anyhow::Result<()> {
+    let chain = Chain::prepare()?;
+    let disk = Tmpfs::mount(chain.home.clone(), "128m")?;
+    chain.start(&chain.plain()).await?.must_succeed()?;
+    // When a process exits on a full disk depends on its next write, so hold the chain between two restarts.
+    let supervisor = chain
+        .living("axolotl-supervisor")
+        .pop()
+        .context("no supervisor")?;
+    processes::signal(supervisor, rustix::process::Signal::STOP)?;
+    processes::kill(chain.registry()?).await?;
+    for node in chain.living("axolotl") {
+        processes::kill(node).await?;
+    }
+    let mut ballast = fs::File::create(disk.0.join("ballast"))?;
+    ensure!(std::io::copy(&mut std::io::repeat(1), &mut ballast).is_err());
+
+    let home = chain.home.display().to_string();
+    let program = binaries::axolotl()?;
+    let status = chain
+        .finish(&mut Command::new(&program), &["status", "--home", &home])
+        .await?;
+    let cause = format!("axolotl: the disk of {home} is full");
+    ensure!(status.text.starts_with(&cause), "{status:?}");
+    status.must_refuse(&["axolotl logs registry"])?;
+
+    let closed = chain.cluster.ports().registry;
+    let flags = format!(
+        "--http-port {closed} --port {closed} --rpc-port {}",
+        closed + 1
+    );
+    let mut doctor = vec!["doctor", "--home", home.as_str()];
+    doctor.extend(flags.split(' '));
+    let free = format!(" 0 MiB free in {home}");
+    wait::until("the gateway to miss its node", START, async || {
+        let done = chain.finish(&mut Command::new(&program), &doctor).await?;
+        done.must_refuse(&[&free, "reaches no node"])
+    })
+    .await?;
+
+    let up = chain.start(&chain.plain()).await?;
+    ensure!(!up.text.contains("run this as"), "{up:?}");
+    up.must_refuse(&["free some space"])?;
+    ensure!(!chain.home.join("home.json.new").exists());
+    Ok(())
 }
