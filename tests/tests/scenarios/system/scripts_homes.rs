@@ -634,5 +634,5 @@ async fn status_doctor_and_up_name_a_full_disk() -> anyhow::Result<()> {
     ensure!(!up.text.contains("run this as"), "{up:?}");
     up.must_refuse(&["free some space"])?;
     ensure!(!chain.home.join("home.json.new").exists());
-    Ok(())
+    chain.cluster.finish().await
 }
