@@ -8,7 +8,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::{Context, ensure};
 use axolotl_chain::{
     TrustedBlock,
-    receipt_proof::{self, MAX_PROOF_BYTES, ReceiptProof},
+    receipt_proof::{self, MAX_PROOF_BYTES, ProofError, ReceiptProof},
 };
 use axolotl_client::{
     options::OutputArgs,
@@ -65,7 +65,13 @@ pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         }
         Ok(receipt) => output::print(&report::render(&receipt, args.trusted_block))?,
         Err(error) => {
-            let message = error.to_string();
+            let mut message = error.to_string();
+            if matches!(error, ProofError::OtherGenesis(_)) {
+                message.push_str(
+                    ". The genesis hash is not the hash of the genesis block; get it with `axolotl genesis show` from a \
+                     genesis.json that you trust, never from the proof",
+                );
+            }
             if args.output.json {
                 // A closed standard output must not turn a rejection into exit code 0.
                 let _ = output::print_json(

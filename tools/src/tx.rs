@@ -69,6 +69,9 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         );
     };
     if let Some(path) = &args.proof {
+        if receipt.is_none() {
+            bail!("{hash} is still pending, so it has no proof yet; try again once it is final");
+        }
         proof::save(&node, hash, args.trusted_block, path).await?;
         output::note(&format!(
             "Saved the proof to {}; `axolotl verify` checks it.",

@@ -73,7 +73,9 @@ async fn nothing_is_verified_on_the_files_own_claim() {
     home.fail("verify proof.json --trusted-block 12", 2, &["height:hash"])
         .await;
     let other = format!("verify proof.json --genesis-hash {} --json", B256::ZERO);
-    let ended = home.fail(&other, 1, &["NOT verified"]).await;
+    let ended = home
+        .fail(&other, 1, &["NOT verified", "genesis show"])
+        .await;
     let verdict: Value = serde_json::from_str(&ended.stdout).unwrap();
     assert_eq!(verdict["verified"], false);
     assert_eq!(verdict["code"], "other_genesis");
@@ -97,7 +99,7 @@ async fn other_files_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn pages_are_joined_and_a_bad_download_keeps_the_old_file() {
+async fn pages_are_joined_and_only_a_good_proof_is_saved_to_a_new_file() {
     let (home, (proof, genesis)) = (Home::new(), vector());
     home.write("whole.json", &proof.to_string());
     let verdict = home
@@ -109,9 +111,8 @@ async fn pages_are_joined_and_a_bad_download_keeps_the_old_file() {
     let rest = json!({ "version": 1, "blocks": first["blocks"].as_array_mut().unwrap().split_off(1), "headers": [] });
     let endless = json!({ "version": 1, "blocks": [], "headers": [], "next": { "after": 1 } });
     for (hash, second, code, message) in [
-        (hash, rest.clone(), 0, "Saved the proof"),
-        (B256::ZERO, rest, 1, "another transaction"),
-        (hash, Value::Null, 1, "has no proof"),
+        (B256::ZERO, rest.clone(), 1, "another transaction"),
+        (hash, Value::Null, 1, "final, but older"),
         (hash, endless, 1, "repeats a page"),
         (
             hash,
@@ -119,6 +120,8 @@ async fn pages_are_joined_and_a_bad_download_keeps_the_old_file() {
             1,
             "was not saved",
         ),
+        (hash, rest.clone(), 0, "Saved the proof"),
+        (hash, rest, 1, "must not exist yet"),
     ] {
         let url = serve(vec![first.clone(), second]).await;
         let ended = home
@@ -128,7 +131,7 @@ async fn pages_are_joined_and_a_bad_download_keeps_the_old_file() {
             ended.code == code && ended.stderr.contains(message),
             "{message}: {ended:#?}"
         );
-        let saved = fs::read(home.path("proof.json")).unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&saved).unwrap(), proof);
     }
+    let saved = fs::read(home.path("proof.json")).unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&saved).unwrap(), proof);
 }

@@ -410,7 +410,8 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
     ));
     if let Some(head) = report.old_head {
         output::note(&format!(
-            "To serve the blocks up to {}, keep a node of the old chain running, and name it in the gateway's HISTORY_URL",
+            "To serve the blocks up to {}, keep a node of the old chain running, write the gateway's HISTORY_URL=URL into \
+             chain.env, and start with `--config chain.env`. `axolotl up` remembers that file, but no variables",
             head.number
         ));
     }

@@ -85,7 +85,8 @@ pub enum GenesisCommand {
   axolotl genesis template --chain-id 4245 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=10ether \\
     --administrator 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 --sender 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
     Template(Box<TemplateArgs>),
-    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM, and from a running node or a state dump.
+    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge, Subnet-EVM or Axolotl, and from a running node or a
+    /// state dump.
     ///
     /// Prints what was mapped, what differs and what has no counterpart. Validators do not carry over. If heights are kept, the
     /// gateway serves old blocks and receipts from its HISTORY_URL.

@@ -21,7 +21,7 @@ use crate::files;
 const METHOD: &str = "axolotl_getReceiptProof";
 const METHOD_NOT_FOUND: i64 = ErrorKind::MethodNotFound as i64;
 
-/// Saves the proof of a transaction. A proof that does not verify against its own genesis is not saved, since the node may
+/// Saves the proof of a final transaction. A proof that does not verify against its own genesis is not saved, since the node may
 /// be gone by the time somebody checks it.
 pub(crate) async fn save(
     node: &JsonRpc,
@@ -29,6 +29,12 @@ pub(crate) async fn save(
     trusted: Option<TrustedBlock>,
     path: &Path,
 ) -> anyhow::Result<()> {
+    // An earlier proof may be irreplaceable. Pipes and devices lose nothing.
+    ensure!(
+        !path.is_file(),
+        "cannot write {}: it must not exist yet; specify another file",
+        path.display()
+    );
     let spinner = output::spinner("fetching the proof");
     let fetched = fetch(node, hash, trusted).await;
     spinner.finish_and_clear();
@@ -84,7 +90,8 @@ async fn page(node: &JsonRpc, hash: B256, query: ProofQuery) -> anyhow::Result<R
     match node.get(METHOD, json!([hash, query])).await {
         Ok(Some(page)) => Ok(page),
         Ok(None) => Err(anyhow!(
-            "{url} has no proof of {hash}: the transaction is still pending, or is older than this chain's genesis"
+            "{url} has no proof of {hash}: the transaction is final, but older than this chain's genesis. If the old chain ran \
+             Axolotl, ask its node with --rpc"
         )),
         Err(
             error @ RpcError::Refused {

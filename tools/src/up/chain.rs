@@ -7,6 +7,7 @@ use axolotl_common::{
     genesis::{DEV_ACCOUNTS, DEV_CHAIN_ID},
     registry_api::StatusResponse,
 };
+use axolotl_settings::Role;
 use serde_json::{Value, json};
 
 use super::{UpArgs, ready::progress};
@@ -27,6 +28,15 @@ pub(super) struct Chain {
 impl Chain {
     /// Prints it as the arguments ask; `place` is the row that says where it runs.
     pub(super) fn print(&self, args: &UpArgs, place: &str) -> anyhow::Result<()> {
+        let has_history = args.plan.text(Role::Gateway, "HISTORY_URL").is_some();
+        // A restore takes settings from its backup too.
+        if self.is_news && !args.is_restore && !has_history && !self.status.origin.is_zero() {
+            output::note(&format!(
+                "Note: without HISTORY_URL, blocks and receipts before block {} are not served. Put it in a file for --config, \
+                 which later starts remember, and restart the chain (docs/migration.md).",
+                self.status.origin.height().0
+            ));
+        }
         match args.output.json {
             true => output::print_json(&self.document()),
             false if args.silent => Ok(()),

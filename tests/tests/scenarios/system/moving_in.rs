@@ -217,6 +217,23 @@ async fn a_dumped_chain_keeps_every_answer_at_a_high_origin() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn up_warns_of_development_keys_and_missing_history() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let mut template = files::dev_template();
+    files::set_origin(&mut template, HIGH_ORIGIN);
+    template["axolotl"]["development"] = json!(true);
+    fs::write(shell.path("new.json"), template.to_string())?;
+    let (started, _, said) = shell
+        .output("up --detach --nodes 1 --genesis new.json")
+        .await?;
+    ensure!(
+        started && said.contains("Everybody knows") && said.contains("without HISTORY_URL"),
+        "{said}"
+    );
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_explorer_crosses_the_origin() -> anyhow::Result<()> {
     let environment = python::environment().await?;
     let mut moved = Box::pin(Migration::perform(Source::Dump, HIGH_ORIGIN, 1)).await?;

@@ -1,6 +1,9 @@
 //! Receipt proofs on the user's path: `axolotl tx --proof`, and then `axolotl verify`.
 
-use std::fs;
+use std::{
+    fs,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
@@ -22,7 +25,7 @@ use super::{
     restoring::{CONSENTS, RESTORE, TO_DIRECTORY, lose_site, voters},
 };
 
-/// Saves a proof as `proof.json`, and checks that the genesis hash proves what the receipt says. Returns the verdict.
+/// Saves a proof in a new file, and checks that the genesis hash proves what the receipt says. Returns the verdict.
 ///
 /// `axolotl` runs the program with these arguments, and `flags` are those of `tx`.
 pub(super) async fn prove(
@@ -31,10 +34,22 @@ pub(super) async fn prove(
     flags: &str,
     axolotl: impl AsyncFn(&str) -> anyhow::Result<String>,
 ) -> anyhow::Result<Value> {
+    static SAVED: AtomicUsize = AtomicUsize::new(0);
+    let file = format!("proof{}.json", SAVED.fetch_add(1, Ordering::Relaxed));
+    prove_as(&file, status, hash, flags, axolotl).await
+}
+
+async fn prove_as(
+    file: &str,
+    status: &StatusResponse,
+    hash: B256,
+    flags: &str,
+    axolotl: impl AsyncFn(&str) -> anyhow::Result<String>,
+) -> anyhow::Result<Value> {
     let genesis = status.genesis_hash.context("no genesis")?;
-    let save = format!("tx {hash} --proof proof.json --json {flags}");
+    let save = format!("tx {hash} --proof {file} --json {flags}");
     let shown: Value = serde_json::from_str(&axolotl(save.trim_end()).await?)?;
-    let verify = format!("verify proof.json --genesis-hash {genesis} --json");
+    let verify = format!("verify {file} --genesis-hash {genesis} --json");
     let verdict: Value = serde_json::from_str(&axolotl(&verify).await?)?;
     let receipt = &shown["receipt"];
     ensure!(
@@ -57,7 +72,8 @@ pub(super) fn assumes(verdict: &Value, code: &str) -> bool {
 
 async fn prove_in(shell: &Shell, sent: &Acknowledged, flags: &str) -> anyhow::Result<Value> {
     let status = shell.status().await?;
-    prove(&status, sent.hash, flags, async |line| {
+    let _ = fs::remove_file(shell.path("proof.json"));
+    prove_as("proof.json", &status, sent.hash, flags, async |line| {
         shell.run(line).await
     })
     .await
@@ -161,14 +177,13 @@ async fn only_a_trusted_block_exposes_a_receipt_that_a_restore_abandoned() -> an
     ensure!(assumes(&verdict, "restore"), "{verdict}");
     let trusted = trusting(&new);
     prove_in(&shell, &kept, &trusted).await?;
-    // A failed download leaves the file alone.
     let stale = format!(
         "--trusted-block {}:{}",
         new.block_number, abandoned.block_hash
     );
     shell
         .refuses(
-            &format!("tx {} --proof proof.json {stale}", new.hash),
+            &format!("tx {} --proof stale.json {stale}", new.hash),
             "was not saved",
         )
         .await?;

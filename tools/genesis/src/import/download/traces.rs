@@ -208,7 +208,8 @@ fn trace(
     }
     failures.dedup();
     bail!(
-        "the node cannot trace its blocks:\n{}\nUse an archive node with Besu's TRACE API or geth's debug API (docs/migration.md).",
+        "the node cannot trace its blocks:\n{}\nUse an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
+         STATE_HISTORY=all (docs/migration.md).",
         failures.join("\n")
     )
 }
