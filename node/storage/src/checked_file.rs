@@ -28,7 +28,7 @@ mod checksums;
 mod copy_on_write;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     fs::{File, OpenOptions},
     io, mem,
     os::unix::fs::{FileExt, OpenOptionsExt},
@@ -70,7 +70,8 @@ pub(crate) struct CheckedFile {
     file: File,
     found: FoundDamage,
     /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
-    writer: Mutex<()>,
+    /// It has the blocks written since the last flush.
+    writer: Mutex<HashSet<u64>>,
     /// Blocks that are not in the file yet, by number.
     unwritten: RwLock<BTreeMap<u64, Box<[u8]>>>,
     checksums: Mutex<Checksums>,
@@ -135,7 +136,16 @@ impl CheckedFile {
     }
 
     fn write_block(&self, block: u64, data: &[u8]) -> io::Result<()> {
-        let writer = lock(&self.writer);
+        let mut writer = lock(&self.writer);
+        // At its commit, redb writes each leaf again that has left its cache. Older blocks are not compared: after a failed sync,
+        // the page cache may show what the disk lacks.
+        if writer.contains(&block) {
+            let mut before = [0; BLOCK_BYTES];
+            self.read_block(block, &mut before)?;
+            if before == data {
+                return Ok(());
+            }
+        }
         let unwritten = || {
             self.unwritten
                 .write()
@@ -151,11 +161,12 @@ impl CheckedFile {
             self.file.sync_data()?;
         }
         unwritten().insert(block, data.into());
+        writer.insert(block);
         Ok(())
     }
 
     /// Writes the blocks that wait. After an error they all still wait.
-    fn write_out(&self, _writer: &MutexGuard<'_, ()>) -> io::Result<()> {
+    fn write_out(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
         let unwritten = self
             .unwritten
             .read()
@@ -186,7 +197,7 @@ impl CheckedFile {
     }
 
     /// Writes the changed checksums and forgets all, so that damage to them on disk is found. After an error none is forgotten.
-    fn write_checksums(&self, _writer: &MutexGuard<'_, ()>) -> io::Result<()> {
+    fn write_checksums(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
         let changed = lock(&self.checksums).changed();
         for (place, bytes) in changed {
             self.file.write_all_at(&bytes, place)?;
@@ -197,7 +208,8 @@ impl CheckedFile {
 
     /// Hands everything that was written so far to the system.
     fn flush(&self) -> io::Result<()> {
-        let writer = lock(&self.writer);
+        let mut writer = lock(&self.writer);
+        *writer = HashSet::new();
         self.write_out(&writer)?;
         self.write_checksums(&writer)
     }
@@ -378,6 +390,22 @@ mod tests {
         assert!(file.read(7 * block, &mut read).is_err());
         assert!(file.found.get().is_some());
         assert!(file.read(0, &mut [0; 6]).is_err(), "the header is gone");
+    }
+
+    #[test]
+    fn a_repeated_write_is_skipped_until_the_next_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = CheckedFile::open(&dir.path().join("file")).unwrap();
+        let is_written = |byte| {
+            file.write_block(1, &[byte; BLOCK_BYTES]).unwrap();
+            let is_queued = !file.unwritten.read().unwrap().is_empty();
+            file.write_out(&lock(&file.writer)).unwrap();
+            is_queued
+        };
+        file.set_len(2 * BLOCK_BYTES as u64).unwrap();
+        assert_eq!([1, 1, 2, 1].map(is_written), [true, false, true, true]);
+        file.sync_data().unwrap();
+        assert!(is_written(1));
     }
 
     #[test]
