@@ -62,6 +62,7 @@ AFTER_START_S = 5
 # A recovery counts only validators that have been connected for this long.
 HOLD_DOWN_S = 10
 NODE1_HTTP_PORT = 8080
+ROUND_TRIP_S = 0.1
 SATURATED = "Saturated, transfers a second"
 # Creates a contract that passes its call data to the P-256 precompile until its gas is nearly used up:
 # CALLDATASIZE PUSH0 PUSH0 CALLDATACOPY JUMPDEST PUSH0 PUSH0 CALLDATASIZE PUSH0 PUSH2 256 GAS STATICCALL POP PUSH2 10000 GAS GT PUSH1 4 JUMPI
@@ -427,11 +428,15 @@ def distant_recipe(template: Any) -> None:
 def largest_block(chain: Chain, senders: list[str]) -> int:
     """Makes 3,000 transfers executable at once, which two cores cannot admit within one height. Returns the most in one block."""
     payments = [TRANSFER | {"to": account(number), "value": "0x1"} for number in range(max(2, min(300, chain.scaled(300))))]
+    [primer] = chain.sign([TRANSFER])
     signed = [chain.sign(payments, sender) for sender in senders]
     last = [batch("eth_sendRawTransaction", raws[1:])[-1] for raws in signed]
     # For the gossip to reach every validator.
     time.sleep(min(2, 2 * chain.scale))
     first = height()
+    # The lowest nonces reach the leader at different times. Its height must have begun, or it splits the backlog in two.
+    call("eth_sendRawTransaction", primer)
+    time.sleep(0.6 * ROUND_TRIP_S)
     batch("eth_sendRawTransaction", [raws[0] for raws in signed])
     numbers = range(first, max(int(receipt(sent)["blockNumber"], 16) for sent in last) + 1)
     return max(int(count, 16) for count in batch("eth_getBlockTransactionCountByNumber", [hex(number) for number in numbers]))
@@ -456,7 +461,7 @@ def hostile_waits(chain: Chain, attacker: str) -> list[float]:
 def distant(chain: Chain) -> Figures:
     """a round trip of 100 ms between validators, by default and with the manual's recipe; needs /dev/net/tun"""
     for name, edit in [("Default", None), ("Recipe", distant_recipe)]:
-        with peer_round_trip(0.1):
+        with peer_round_trip(ROUND_TRIP_S):
             chain.start(edit=edit)
             senders = [sender.lower() for sender in call("eth_accounts")]
             began = time.monotonic()
