@@ -179,11 +179,12 @@ async fn rpc_answer(
     let probe = "/readyz";
     let (url, answer) = ask_here(&client, at, probe).await;
     let node = JsonRpc::over(client, url.trim_end_matches(probe))?;
-    let (listener, node) = node_answer(&node).await;
+    // First, because a call to a gateway without nodes outlasts the timeout of this answer.
     let gateway = match answer {
         Ok(answer) => gateway(answer).await,
         Err(_) => None,
     };
+    let (listener, node) = node_answer(&node).await;
     let listener = gateway.map_or(listener, |is_ready| Listener::Gateway { is_ready });
     Ok((listener, node))
 }
