@@ -287,7 +287,9 @@ async fn sends_behind_a_read_are_admitted_when_their_turn_comes() {
         )
     };
     let read = json!({ "jsonrpc": "2.0", "id": 9, "method": "eth_blockNumber" });
-    let mut waiting = answer(json!([read, calls[0]]));
+    // More than the stalled batches leave of the burst.
+    let sends = vec![&calls[0]; 64];
+    let mut waiting = answer(json!([vec![&read], sends].concat()));
     assert!((&mut waiting).now_or_never().is_none());
     let mut stalled = [(); 3].map(|()| answer(json!(vec![&calls[0]; 1_000])));
     for request in &mut stalled {
