@@ -434,7 +434,7 @@ def largest_block(chain: Chain, senders: list[str]) -> int:
     # For the gossip to reach every validator.
     time.sleep(min(2, 2 * chain.scale))
     first = height()
-    # The lowest nonces reach the leader at different times. Its height must have begun, or it splits the backlog in two.
+    # The lowest nonces reach the leader at different times. Its height must have started, or it splits the backlog in two.
     call("eth_sendRawTransaction", primer)
     time.sleep(0.6 * ROUND_TRIP_S)
     batch("eth_sendRawTransaction", [raws[0] for raws in signed])
