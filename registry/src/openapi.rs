@@ -183,7 +183,7 @@ pub fn complete(mut document: utoipa::openapi::OpenApi) -> utoipa::openapi::Open
     document
 }
 
-/// Writes the true bounds of unsigned numbers: there are formats for signed ones only.
+/// Writes the true bounds of tuples, and of unsigned numbers, which have no format.
 fn bound(schema: &mut RefOr<Schema>) {
     let RefOr::T(schema) = schema else { return };
     match schema {
@@ -207,6 +207,9 @@ fn bound(schema: &mut RefOr<Schema>) {
             object.properties.values_mut().for_each(bound);
         }
         Schema::Array(array) => {
+            if !array.prefix_items.is_empty() {
+                array.min_items = Some(array.prefix_items.len());
+            }
             if let ArrayItems::RefOrSchema(items) = &mut array.items {
                 bound(items);
             }
