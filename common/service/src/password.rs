@@ -51,7 +51,7 @@ pub struct PasswordError {
 pub fn first_line(path: &Path) -> Result<Password, PasswordFault> {
     let limit = MAX_PASSWORD_BYTES + 1;
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
-    let file = user_file::decoded(File::open(path)?);
+    let file = user_file::decoded_by_mark(File::open(path)?);
     BufReader::new(file.take(limit as u64)).read_until(b'\n', &mut line)?;
     if line.len() > MAX_PASSWORD_BYTES {
         return Err(PasswordFault::TooLong);

@@ -3,6 +3,7 @@
 //! Editors and shells add what their user does not see: Notepad a byte order mark, PowerShell's `>` UTF-16, Windows CRLF. A
 //! file with any of these reads as a clean one does.
 
+mod unmarked;
 pub mod value;
 
 use std::{
@@ -18,6 +19,11 @@ const MAX_BYTES: u64 = 16 << 20;
 
 /// Returns a reader of UTF-8 without a byte order mark. Line endings are left alone.
 pub fn decoded<R: Read>(source: R) -> impl Read {
+    decoded_by_mark(unmarked::WithMark::new(source))
+}
+
+/// As [`decoded`], but only a byte order mark selects UTF-16. For passwords, whose bytes must stay those that encrypted a key.
+pub fn decoded_by_mark<R: Read>(source: R) -> impl Read {
     let mut builder = DecodeReaderBytesBuilder::new();
     // Invalid UTF-8 must be an error later, and not a replacement character in a password.
     builder.utf8_passthru(true).strip_bom(true).build(source)

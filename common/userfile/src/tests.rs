@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn every_saved_form_reads_as_the_clean_one() {
-    let clean = "tên = 1\nb = 2\n";
+    let clean = "b = 2\ntên = 1\n";
     let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
     let units = || windows.encode_utf16();
     for bytes in [
@@ -13,12 +13,21 @@ fn every_saved_form_reads_as_the_clean_one() {
         windows.as_bytes().to_vec(),
         units().flat_map(u16::to_le_bytes).collect(),
         units().flat_map(u16::to_be_bytes).collect(),
+        units().skip(1).flat_map(u16::to_le_bytes).collect(),
+        units().skip(1).flat_map(u16::to_be_bytes).collect(),
     ] {
         assert_eq!(read_from(&bytes[..], 100).unwrap(), clean, "{bytes:x?}");
     }
     for short in ["", "a", "ab"] {
         assert_eq!(read_from(short.as_bytes(), 100).unwrap(), short);
     }
+}
+
+#[test]
+fn a_password_without_a_mark_keeps_its_bytes() {
+    let password = "a\0b\0";
+    let read = io::read_to_string(decoded_by_mark(password.as_bytes()));
+    assert_eq!(read.unwrap(), password);
 }
 
 #[test]
