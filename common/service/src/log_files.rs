@@ -1,7 +1,9 @@
-//! Keeps log files small: a large one is moved aside, and one older file is kept.
+//! Opens log files, and keeps them small: a large one is moved aside, and one older file is kept.
 
 use std::{
-    fs, io,
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -12,6 +14,24 @@ use rustix::fs::{OFlags, fcntl_getfl};
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// Interval at which the size of log files is checked.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Opens a log for a new process to append to, starting on a new line.
+///
+/// # Errors
+/// When the file cannot be opened.
+pub fn open(log: &Path) -> io::Result<File> {
+    let mut file = File::options()
+        .create(true)
+        .read(true)
+        .append(true)
+        .open(log)?;
+    // A full disk may have cut off the last line, and may still be full.
+    let (mut last, offset) = ([0], file.metadata()?.len().saturating_sub(1));
+    if file.read_exact_at(&mut last, offset).is_ok() && last != *b"\n" {
+        let _ = file.write_all(b"\n");
+    }
+    Ok(file)
+}
 
 /// Returns the file to which a large log is moved.
 pub fn older(log: &Path) -> PathBuf {

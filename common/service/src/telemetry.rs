@@ -160,8 +160,8 @@ pub fn init(format: LogFormat, quiet: &'static str, filter: &str) {
 }
 
 /// As [`init`]. At the default level, text has no spans, and no lines with the field `minor`; JSON has both.
-pub fn init_concise(format: LogFormat, filter: &str) {
-    start(format, true, "", filter);
+pub fn init_concise(format: LogFormat, quiet: &'static str, filter: &str) {
+    start(format, true, quiet, filter);
 }
 
 fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str) {

@@ -277,7 +277,7 @@ impl ProcessRuntime {
         let stopped = data.join(STOPPED_MARKER);
         remove_if_there(&stopped).map_err(at(&stopped))?;
         let log = logs.join("node.log");
-        let open_log = || fs::OpenOptions::new().create(true).append(true).open(&log);
+        let open_log = || log_files::open(&log);
         let (out, err) = (open_log().map_err(at(&log))?, open_log().map_err(at(&log))?);
 
         let token_file = home.join("join_token");

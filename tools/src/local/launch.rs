@@ -3,15 +3,14 @@
 use std::{
     collections::HashMap,
     ffi::{OsStr, OsString},
-    fs::File,
-    io::Write,
-    os::unix::{ffi::OsStrExt, fs::FileExt, process::CommandExt},
+    os::unix::{ffi::OsStrExt, process::CommandExt},
     path::{Path, PathBuf},
     process::Stdio,
 };
 
 use anyhow::Context;
 use axolotl_registry_server::config::ServeArgs;
+use axolotl_service::log_files;
 use axolotl_settings::{Catalogue, Role, SettingsFile, Sources, catalogue::command_of};
 use tokio::process::Command;
 
@@ -136,17 +135,7 @@ impl Launch {
 
     /// Returns a command that appends to `log`, out of reach of this terminal's interrupts.
     pub(crate) fn background(&self, log: &Path) -> anyhow::Result<Command> {
-        let file = File::options()
-            .create(true)
-            .read(true)
-            .append(true)
-            .open(log);
-        let mut file = file.with_context(|| log.display().to_string())?;
-        // A full disk may have cut off the last line, and may still be full.
-        let (mut last, offset) = ([0], file.metadata()?.len().saturating_sub(1));
-        if file.read_exact_at(&mut last, offset).is_ok() && last != *b"\n" {
-            let _ = file.write_all(b"\n");
-        }
+        let file = log_files::open(log).with_context(|| log.display().to_string())?;
         let mut command = self.command();
         command
             .stdout(file.try_clone()?)
