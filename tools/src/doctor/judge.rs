@@ -93,6 +93,14 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     ]
 }
 
+/// Returns the findings for a home whose chain is stopped. Only its disk can be checked, and may be the cause.
+pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding; 2] {
+    [
+        finding("registry", Verdict::Fail, format!("{error:#}"), None),
+        judge_disk(disk, 0),
+    ]
+}
+
 fn judge_registry(registry: &RegistryFacts) -> Finding {
     let url = &registry.url;
     let status = match &registry.status {

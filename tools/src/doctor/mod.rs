@@ -119,14 +119,19 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
     let target = (!args.without_registry)
         .then(|| chain.find(sources, Purpose::Read))
         .transpose()?;
-    let registry = match &target {
-        Some(target) => Some(chain.reader(target, sources)?.with_timeout(args.timeout)),
-        None => None,
-    };
     let home = match (&target, args.registry.local.home.as_deref()) {
         (Some(Target::Local(local)), _) => local.data_dir().and_then(Home::of_registry),
         (_, Some(path)) => Home::new(Some(path)).ok().filter(Home::is_marked),
         (_, None) => None,
+    };
+    let registry = match target.map(|target| (chain.reader(&target, sources), target)) {
+        Some((Ok(registry), _)) => Some(registry.with_timeout(args.timeout)),
+        Some((Err(error), Target::Local(local))) if home.is_some() && !local.is_running() => {
+            let disk = observe::disk(args.data_dir.as_deref(), home.as_ref().map(Home::path));
+            return report(&args, &judge::judge_stopped(&error, &disk));
+        }
+        Some((Err(error), _)) => return Err(error),
+        None => None,
     };
     if let Some(registry) = &registry {
         args.follow(registry, home.as_ref(), sources).await;
@@ -134,7 +139,10 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
     let turning = output::spinner("looking");
     let facts = observe::observe(&args, registry.as_ref(), home.as_ref().map(Home::path)).await?;
     turning.finish_and_clear();
-    let findings = judge::judge(&facts);
+    report(&args, &judge::judge(&facts))
+}
+
+fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
     let failed = findings
         .iter()
         .any(|finding| finding.verdict == Verdict::Fail);
@@ -142,7 +150,7 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         // `well` is a deprecated alias.
         output::print_json(&json!({ "healthy": !failed, "well": !failed, "checks": findings }))?;
     } else {
-        output::print(&render(&findings, args.colour.on()))?;
+        output::print(&render(findings, args.colour.on()))?;
     }
     Ok(if failed {
         ExitCode::FAILURE

@@ -369,7 +369,7 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
     }
 }
 
-fn disk(data_dir: Option<&Path>, home: Option<&Path>) -> DiskFacts {
+pub(super) fn disk(data_dir: Option<&Path>, home: Option<&Path>) -> DiskFacts {
     let path = data_dir.or(home).unwrap_or(Path::new("."));
     let free_bytes = rustix::fs::statvfs(path)
         .map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))

@@ -634,5 +634,14 @@ async fn status_doctor_and_up_name_a_full_disk() -> anyhow::Result<()> {
     ensure!(!up.text.contains("run this as"), "{up:?}");
     up.must_refuse(&["free some space"])?;
     ensure!(!chain.home.join("home.json.new").exists());
+
+    processes::kill(supervisor).await?;
+    for gateway in chain.living("axolotl-gateway") {
+        processes::kill(gateway).await?;
+    }
+    let stopped = chain
+        .finish(&mut Command::new(&program), &["doctor", "--home", &home])
+        .await?;
+    stopped.must_refuse(&["fail  registry", "axolotl up", &free])?;
     chain.cluster.finish().await
 }
