@@ -363,9 +363,16 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
     let publish = |partial: &Path, report: Report| {
         progress.finish_and_clear();
         let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
+        let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
         // Last of all, to see the transactions that arrived during the import.
-        if let Some((node, head)) = frozen.zip(report.old_head) {
-            node.check_frozen(head, &new_bar())?;
+        if let Some((node, head)) = frozen.zip(report.old_head)
+            && node.check_frozen(head, &new_bar())? > 0
+        {
+            warnings.push(format!(
+                "the old chain made empty blocks after block {}; stop its validators if they still run, or it can accept \
+                 transactions that the new chain lacks",
+                head.number
+            ));
         }
         check_new()?;
         fs::rename(partial, out).with_context(cannot_write)?;
@@ -399,7 +406,7 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
     if args.output.json {
         let mut document = serde_json::to_value(&report)?;
         document["template"] = json!(out.to_string_lossy());
-        document["warnings"] = warnings.iter().map(ToString::to_string).collect();
+        document["warnings"] = json!(warnings);
         return output::print_json(&document);
     }
     output::print(&report.to_string())?;

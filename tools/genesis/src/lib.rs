@@ -36,7 +36,7 @@ use axolotl_common::{
     owners::Founder,
     params::FeeMultiple,
 };
-use axolotl_ledger::{ChainSpec, Finding, TemplateFile, amount::ether, findings_in};
+use axolotl_ledger::{ChainSpec, TemplateFile, amount::ether, findings_in};
 use axolotl_service::user_file;
 use axolotl_storage::{
     data_dir::MAX_GENESIS_BYTES,
@@ -432,7 +432,7 @@ pub fn warn_of_deployer() {
 }
 
 /// Prints findings as warnings.
-pub fn warn_of(findings: &[Finding]) {
+pub fn warn_of(findings: &[impl std::fmt::Display]) {
     for finding in findings {
         output::note(&format!("warning: {finding}"));
     }

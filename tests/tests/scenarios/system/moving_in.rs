@@ -107,6 +107,20 @@ impl Migration {
             .call("eth_getBlockByHash", json!([stray.hash, false]))
             .await?;
         ensure!(shown.is_null(), "{shown}");
+        if matches!(source, Source::Rpc) {
+            let again = format!(
+                "{} --at-block {}",
+                import.replace("new.json", "again.json"),
+                origin - 1
+            );
+            let report = migration.old.json(&again).await?;
+            ensure!(
+                report["warnings"]
+                    .to_string()
+                    .contains("stop its validators"),
+                "{report}"
+            );
+        }
         Ok(migration)
     }
 

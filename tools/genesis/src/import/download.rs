@@ -156,7 +156,7 @@ impl<'a> Download<'a> {
     fn check_frozen(&self, head: OldHead, options: &Options) -> anyhow::Result<()> {
         match options.is_rehearsal {
             true => Ok(()),
-            false => self.node.check_frozen(head, self.progress),
+            false => self.node.check_frozen(head, self.progress).map(drop),
         }
     }
 

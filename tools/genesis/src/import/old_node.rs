@@ -221,13 +221,18 @@ impl OldNode {
         }
     }
 
-    /// Checks that only empty blocks follow `head`.
-    pub(super) fn check_frozen(&self, head: OldHead, progress: &ProgressBar) -> anyhow::Result<()> {
+    /// Checks that only empty blocks follow `head`, and returns how many.
+    pub(super) fn check_frozen(
+        &self,
+        head: OldHead,
+        progress: &ProgressBar,
+    ) -> anyhow::Result<u64> {
         if !self.has(head)? {
             return Err(HeadFault::Reorganized(head.number).into());
         }
         let (head, last) = (head.number, self.height()?);
-        begin(progress, "checking later blocks", last.saturating_sub(head));
+        let count = last.saturating_sub(head);
+        begin(progress, "checking later blocks", count);
         for block in self.blocks(head + 1..=last) {
             let block = block?;
             if !block.transactions.is_empty() {
@@ -236,7 +241,7 @@ impl OldNode {
             }
             progress.inc(1);
         }
-        Ok(())
+        Ok(count)
     }
 }
 
