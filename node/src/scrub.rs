@@ -1,18 +1,19 @@
-//! Reads the block log through in the background, and replaces damaged blocks by those of peers. Then it reads the state
-//! store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis
+//! Reads the block log through in the background, and repairs damaged blocks from peers or the consensus log. Then it reads the
+//! state store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis
 //! document is checked, too.
 //!
 //! A pass runs once per `SCRUB_INTERVAL`, slowly, and at once and at full speed when a damaged block was met, which a
 //! client or a peer had asked for.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
 use axolotl_common::{Height, PublicKey};
+use axolotl_consensus::{LogRecord, decided_block};
 use axolotl_engine::sync::add_failures;
 use axolotl_network::{Fault, Network};
-use axolotl_storage::DataDir;
+use axolotl_storage::{ConsensusLog, DataDir};
 use tokio::time::Instant;
 
 /// The first pass begins this long after the start, if the interval is longer: a node that is restarted every day is
@@ -33,6 +34,13 @@ const MAX_UNREPAIRED: usize = 64;
 /// Blocks that no peer gave, each with a scrub that stands before it.
 type Unrepaired = BTreeMap<Height, Scrub>;
 
+/// Where a good copy of a block may be.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    network: &'a Network,
+    consensus_dir: &'a Path,
+}
+
 /// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
 /// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
 pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
@@ -51,6 +59,11 @@ pub(crate) async fn run(
     interval: Duration,
 ) -> anyhow::Result<()> {
     let (mut damaged, mut unrepaired) = (chain.damaged(), Unrepaired::new());
+    let consensus_dir = data.consensus_dir();
+    let sources = Sources {
+        network: &network,
+        consensus_dir: &consensus_dir,
+    };
     let (mut due, mut pause) = (Instant::now() + interval.min(FIRST), RETRY.0);
     loop {
         let known = damaged.borrow().clone();
@@ -70,12 +83,12 @@ pub(crate) async fn run(
             () = tokio::time::sleep_until(due) => read_genesis(Arc::clone(&data)).await?,
             noticed = noticed => noticed.context("the chain is gone")?,
             () = tokio::time::sleep(pause), if !unrepaired.is_empty() => {
-                unrepaired = retry(unrepaired, &network).await?;
+                unrepaired = retry(unrepaired, sources).await?;
                 pause = (2 * pause).min(RETRY.1);
                 continue;
             }
         }
-        unrepaired = pass(&chain, &network).await?;
+        unrepaired = pass(&chain, sources).await?;
         (due, pause) = (Instant::now() + interval, RETRY.0);
     }
 }
@@ -90,8 +103,8 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads every block once, and repairs what a peer has.
-async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<Unrepaired> {
+/// Reads every block once, and repairs what it can.
+async fn pass(chain: &Chain, sources: Sources<'_>) -> anyhow::Result<Unrepaired> {
     let mut unrepaired = Unrepaired::new();
     let (damaged, mut scrub) = (chain.damaged(), Scrub::new(chain.clone()));
     loop {
@@ -102,7 +115,7 @@ async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<Unrepaired> {
             Scrubbed::Whole(_) => {}
             Scrubbed::Damaged(height) => {
                 tracing::error!(%height, "a block is damaged in the block log; fetching it from peers");
-                if !repair(&scrub, network, height).await? {
+                if !repair(&scrub, sources, height).await? {
                     unrepaired.insert(height, scrub.clone());
                     let (back, skipped) = blocking(scrub, Scrub::skip).await?;
                     scrub = back;
@@ -119,11 +132,11 @@ async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<Unrepaired> {
 }
 
 /// Asks the peers again; returns the blocks that are still damaged, and not pruned.
-async fn retry(unrepaired: Unrepaired, network: &Network) -> anyhow::Result<Unrepaired> {
+async fn retry(unrepaired: Unrepaired, sources: Sources<'_>) -> anyhow::Result<Unrepaired> {
     let mut left = Unrepaired::new();
     for (height, scrub) in unrepaired {
         let (scrub, read) = blocking(scrub, Scrub::step).await?;
-        if read? == Scrubbed::Damaged(height) && !repair(&scrub, network, height).await? {
+        if read? == Scrubbed::Damaged(height) && !repair(&scrub, sources, height).await? {
             left.insert(height, scrub);
         }
     }
@@ -168,9 +181,9 @@ async fn blocking<T: Send + 'static>(
     done.await.context("checking the block log panicked")
 }
 
-/// Asks each peer for a block; returns whether it was replaced.
-async fn repair(scrub: &Scrub, network: &Network, height: Height) -> anyhow::Result<bool> {
-    let mut without_receipts = None;
+/// Asks each peer for a block, and then the consensus log; returns whether it was replaced.
+async fn repair(scrub: &Scrub, sources: Sources<'_>, height: Height) -> anyhow::Result<bool> {
+    let (network, mut without_receipts) = (sources.network, None);
     for peer in network.connected() {
         let Some(found) = fetch(scrub.chain(), network, peer, height).await else {
             continue;
@@ -182,6 +195,19 @@ async fn repair(scrub: &Scrub, network: &Network, height: Height) -> anyhow::Res
             return Ok(true);
         }
     }
+    let dir = sources.consensus_dir.to_owned();
+    let regain = move |scrub: &mut Scrub| Some(scrub.repair(&logged(scrub, &dir, height)?));
+    match blocking(scrub.clone(), regain).await?.1 {
+        Some(Ok(())) => {
+            tracing::info!(%height, "a damaged block was replaced from the consensus log");
+            return Ok(true);
+        }
+        Some(Err(error @ StorageError::Repair { .. })) => {
+            tracing::warn!(%error, "the consensus log holds no valid replacement for a damaged block");
+        }
+        Some(Err(error)) => return Err(error.into()),
+        None => {}
+    }
     if let Some((peer, found)) = without_receipts
         && offer(scrub, network, peer, found).await?
     {
@@ -190,6 +216,20 @@ async fn repair(scrub: &Scrub, network: &Network, height: Height) -> anyhow::Res
     }
     tracing::warn!(%height, "no peer provided the damaged block; retrying");
     Ok(false)
+}
+
+/// Returns a block from the consensus log, if its receipts can be computed again. Otherwise a peer may yet provide both.
+fn logged(scrub: &Scrub, dir: &Path, height: Height) -> Option<Replacement> {
+    // The log is being written, and may be damaged too: what can be read is verified.
+    let readable = ConsensusLog::read_all(dir).ok()?.flatten();
+    let records: Vec<_> = readable
+        .take_while(|record| record.height <= height)
+        .filter(|record| record.height == height)
+        .filter_map(|record| LogRecord::decode(&record.bytes).ok())
+        .collect();
+    let chain = &scrub.chain().spec().chain;
+    let (certificate, block) = decided_block(chain, scrub.validators(), height, &records)?;
+    scrub.with_receipts(block.into(), certificate.into())
 }
 
 async fn fetch(

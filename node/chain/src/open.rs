@@ -233,6 +233,10 @@ fn open_over(
         metrics: ChainMetrics::default(),
         genesis: Arc::new(genesis_block(spec)),
     };
+    // A lost tail may reach below the checkpoint. Its repair is urgent: the consensus log and the state history move on.
+    if let Err(error) = inner.note_damage(inner.stored(height)) {
+        tracing::error!(%error, "the block of the last checkpoint is unreadable");
+    }
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {

@@ -1,4 +1,4 @@
-//! Reads the block log through, finds damaged blocks, and replaces them by what peers hold.
+//! Reads the block log through, finds damaged blocks, and replaces them by a good copy.
 //!
 //! A pass begins at block 1 and follows the epochs, so it knows the validators of each block and can verify the proof
 //! of a block from a peer, however old the block is. Which block belongs at a height is known from the state store's
@@ -6,8 +6,10 @@
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{BlockProof, Height, ValidatorSet};
-use axolotl_ledger::{Block, Receipt, block::requests_hash, failures, read_header};
-use axolotl_storage::block_log::{BlockRecord, RecordFault};
+use axolotl_ledger::{
+    Block, Receipt, block::requests_hash, execution::reexecute_block, failures, read_header,
+};
+use axolotl_storage::block_log::{BlockRecord, RecordFault, encode_receipts};
 
 use super::{
     Chain, ScrubCursor, StorageError,
@@ -102,6 +104,11 @@ impl Scrub {
         &self.chain
     }
 
+    /// Returns the validators of the block that was found damaged.
+    pub fn validators(&self) -> &ValidatorSet {
+        &self.validators
+    }
+
     /// Reads the next block. After [`Scrubbed::Damaged`] it is read again.
     ///
     /// # Errors
@@ -157,6 +164,21 @@ impl Scrub {
             self.next = self.next.next();
         }
         Ok(is_plain)
+    }
+
+    /// Adds the receipts to a copy of the damaged block, by executing it without a time limit: the caller has verified that it is
+    /// final. Returns `None` if that fails, as it does when the state below the block is no longer kept.
+    pub fn with_receipts(&self, block: Bytes, proof: BlockProof) -> Option<Replacement> {
+        let spec = self.chain.spec();
+        let state = self.chain.state(Height(self.next.0 - 1)).ok()?;
+        let decoded = Block::decode(&block, spec.chain.id, &|_| None).ok()?;
+        let receipts = reexecute_block(spec, &decoded, &*state).ok()?.receipts;
+        Some(Replacement {
+            block,
+            proof,
+            receipts: Some(encode_receipts(&receipts).into()),
+            failures: failures::encode(&receipts),
+        })
     }
 
     /// Replaces the damaged record of the next block.

@@ -221,7 +221,7 @@ impl Inner {
         }))
     }
 
-    /// Replaces the damaged record of a block at or below the head by the same block from a peer. The caller has
+    /// Replaces the damaged record of a block at or below the head by a good copy of it. The caller has
     /// verified the proof.
     pub(super) fn repair(
         &self,

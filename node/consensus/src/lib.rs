@@ -116,6 +116,6 @@ pub use pending::NotKept;
 pub use proposer::{Terms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::Relays;
-pub use resume::{DiskEvidence, Resume, Startup};
+pub use resume::{DiskEvidence, Resume, Startup, decided_block};
 pub use signatures::Contradiction;
 pub use validator::Validator;

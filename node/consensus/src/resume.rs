@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use axolotl_common::{ChainRef, CommitCertificate, Epoch, Height, PublicKey, VolumeId, VoteKind};
+use axolotl_common::{
+    ChainRef, CommitCertificate, Epoch, Height, PublicKey, ValidatorSet, VolumeId, VoteKind,
+};
 use bytes::Bytes;
 
 use crate::{
@@ -75,9 +77,7 @@ impl Startup {
         // The epoch ranks first: a forced recovery may continue below the heights of the epoch that it ends.
         let position = (next.validators.epoch(), next.height);
         let undecided = last_position(&disk.records).map_or(position, |last| last.max(position));
-        let at_position = |record: &&LogRecord| (record.epoch, record.height) == position;
-        let entries = disk.records.iter().filter(at_position).map(|r| &r.entry);
-        let resume = match decided_block(chain, next, entries) {
+        let resume = match decided_block(chain, &next.validators, next.height, &disk.records) {
             _ if mutant!(ResumedBelowLog) => Resume::Consensus,
             _ if mutant!(SignedBelowLog) => Resume::Consensus,
             Some((certificate, bytes)) => Resume::Store { certificate, bytes },
@@ -164,16 +164,19 @@ fn last_position(records: &[LogRecord]) -> Option<(Epoch, Height)> {
     of_heights.map(|record| (record.epoch, record.height)).max()
 }
 
-/// Returns the block of one height whose bytes and quorum of precommits are among its entries.
-fn decided_block<'a>(
+/// Returns the block at `height` whose bytes and quorum of precommits are among the records.
+pub fn decided_block(
     chain: &ChainRef,
-    start: &HeightStart,
-    entries: impl Iterator<Item = &'a LogEntry>,
+    validators: &ValidatorSet,
+    height: Height,
+    records: &[LogRecord],
 ) -> Option<(CommitCertificate, Bytes)> {
+    let epoch = validators.epoch();
+    let at_position = |record: &&LogRecord| (record.epoch, record.height) == (epoch, height);
     let mut blocks = BTreeMap::new();
     let mut precommits: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for entry in entries {
-        match entry {
+    for record in records.iter().filter(at_position) {
+        match &record.entry {
             LogEntry::Block { block, bytes } => drop(blocks.insert(*block, bytes)),
             LogEntry::Vote(signed) if signed.vote.kind == VoteKind::Precommit => {
                 let signers = precommits.entry((signed.vote.round, signed.vote.block));
@@ -189,13 +192,13 @@ fn decided_block<'a>(
         .find_map(|((round, block), signers)| {
             let (block, bytes) = blocks.get_key_value(&block?)?;
             let certificate = CommitCertificate {
-                epoch: start.validators.epoch(),
-                height: start.height,
+                epoch,
+                height,
                 round,
                 block: *block,
                 signatures: signers.into_iter().collect(),
             };
-            let is_final = certificate.verify(chain, &start.validators).is_ok();
+            let is_final = certificate.verify(chain, validators).is_ok();
             (is_final || mutant!(RegainedWithoutQuorum)).then(|| (certificate, Bytes::clone(bytes)))
         })
 }

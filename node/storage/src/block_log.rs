@@ -241,7 +241,8 @@ impl BlockRecord {
     }
 }
 
-fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
+/// Encodes receipts as they are stored.
+pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
     let mut out = Vec::new();
     for receipt in receipts {
         let bytes = receipt.encode();

@@ -46,17 +46,17 @@ pub(super) fn preimages(
         let height = Height(origin.height().0 + done);
         let state = Overlay::new(&base, &pending.diff);
         let executed = reexecute_block(&chain.spec, &block(chain, height)?, &state);
-        let (diff, created) = executed.map_err(|error| match error {
+        let executed = executed.map_err(|error| match error {
             ExecutionError::State(error) => DumpError::State(error),
             why => DumpError::Replay {
                 height,
                 why: Box::new(why),
             },
         })?;
-        for (address, slot) in created {
+        for (address, slot) in executed.created {
             preimages.add(&address, slot)?;
         }
-        pending.add(diff);
+        pending.add(executed.diff);
         if pending.bytes >= BATCH_BYTES {
             // While a view is held, the file cannot reuse the pages that it shows.
             drop(base);

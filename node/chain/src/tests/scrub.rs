@@ -146,6 +146,48 @@ fn damaged_blocks_are_found_and_replaced() {
 }
 
 #[test]
+fn a_lost_tail_below_the_checkpoint_is_noted_and_its_receipts_are_computed_again() {
+    let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
+    chain.close().unwrap();
+    for height in 5..=12 {
+        damage(dir.path(), &chain, height);
+    }
+    drop(chain);
+    let chain = open(dir.path(), options(NEVER));
+    assert_eq!(noted(&chain), [12]);
+
+    let mut scrub = Scrub::new(chain.clone());
+    for height in 5..=12 {
+        assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(height)));
+        let good = given(&peer, height);
+        let found = scrub.with_receipts(good.block.clone(), good.proof.clone());
+        assert_eq!(found.as_ref(), Some(&good));
+        scrub.repair(&good).unwrap();
+    }
+    assert_eq!(read_on(&mut scrub), Scrubbed::End);
+}
+
+#[test]
+fn receipts_are_not_computed_without_the_state_below_their_block() {
+    let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (chain, good) = (decided(dir.path()), given(&decided(peer_dir.path()), 5));
+    damage(dir.path(), &chain, 5);
+    chain.close().unwrap();
+    drop(chain);
+    let without_history = StorageOptions {
+        state_history: StateHistory::Blocks(0),
+        ..options(NEVER)
+    };
+    let chain = open(dir.path(), without_history);
+    decide(&chain, 2, Vec::new());
+    chain.close().unwrap();
+    let mut scrub = Scrub::new(chain);
+    assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(5)));
+    assert_eq!(scrub.with_receipts(good.block, good.proof), None);
+}
+
+#[test]
 fn a_block_that_is_whole_again_is_noted_no_more() {
     let dir = tempfile::tempdir().unwrap();
     let chain = decided(dir.path());

@@ -32,7 +32,10 @@ use crate::{
     transaction::{TransactionError, Tx},
 };
 
-pub use blocks::{build_block, complete_block, execute_block, reexecute::reexecute_block};
+pub use blocks::{
+    build_block, complete_block, execute_block,
+    reexecute::{Reexecuted, reexecute_block},
+};
 pub use calls::{call, create_access_list, estimate_gas};
 pub use deadline::{
     MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, TimeLimit, Unlimited,

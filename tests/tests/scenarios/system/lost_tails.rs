@@ -8,8 +8,17 @@ const LOST_BYTES: (u64, u64) = (4 << 10, 8 << 10);
 /// Each gets a block, so that they fill more than that.
 const TRANSFERS: usize = 20;
 
+/// How the nodes end before their tails are lost.
+#[derive(Clone, Copy, PartialEq)]
+enum End {
+    /// Most often above the last checkpoint, which comes at a random time.
+    Killed,
+    /// A clean stop writes a checkpoint at the head.
+    Stopped,
+}
+
 /// The first `damaged` of `validators` lose their tails; the first one leads.
-async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
+async fn lose_tails(validators: usize, damaged: usize, end: End) -> anyhow::Result<()> {
     let mut dice = Dice::new("lose_tails");
     let mut hands = Hands::start(validators).await?;
     let (labels, nodes) = (hands.cluster.labels()?, hands.cluster.rpcs()?);
@@ -19,11 +28,16 @@ async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
     }
     checks::all_present(&nodes, &acknowledged).await?;
     let last = nodes[0].latest_block().await?;
-    for label in &labels {
-        hands.cluster.pause(label)?;
+    if end == End::Killed {
+        for label in &labels {
+            hands.cluster.pause(label)?;
+        }
     }
     for label in &labels {
-        processes::kill(hands.cluster.pid(label)?).await?;
+        match end {
+            End::Killed => processes::kill(hands.cluster.pid(label)?).await?,
+            End::Stopped => hands.stop(label).await?,
+        }
     }
     for label in &labels[..damaged] {
         let lost = LOST_BYTES.0 + dice.below(LOST_BYTES.1 - LOST_BYTES.0);
@@ -37,7 +51,11 @@ async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
     for node in &nodes {
         checks::reach(node, last.number).await?;
         acknowledged.push(load::transact(node, 1, START).await?);
-        let block = node.block(last.number).await?;
+        // Below a checkpoint, the repair runs beside consensus, and reads fail until it is done.
+        let block = wait::until("the block's repair", START, async || {
+            Ok(node.block(last.number).await?)
+        })
+        .await?;
         ensure!(block.as_ref() == Some(&last), "{last:?} became {block:?}");
     }
     checks::all_present(&nodes, &acknowledged).await?;
@@ -54,15 +72,25 @@ async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_validator_regains_its_lost_blocks() -> anyhow::Result<()> {
-    lose_tails(1, 1).await
+    lose_tails(1, 1, End::Killed).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_lost_blocks_signs_nothing_twice() -> anyhow::Result<()> {
-    lose_tails(4, 1).await
+    lose_tails(4, 1, End::Killed).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_that_every_validator_lost_are_regained() -> anyhow::Result<()> {
-    lose_tails(4, 4).await
+    lose_tails(4, 4, End::Killed).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_validator_regains_blocks_below_its_checkpoint() -> anyhow::Result<()> {
+    lose_tails(1, 1, End::Stopped).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_below_every_checkpoint_are_regained() -> anyhow::Result<()> {
+    lose_tails(4, 4, End::Stopped).await
 }

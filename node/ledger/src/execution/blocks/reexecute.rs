@@ -1,4 +1,4 @@
-//! Executes a final block again, to learn the addresses and slots behind the keys that it adds to the state.
+//! Executes a final block again, to learn its receipts, or the addresses and slots behind the keys that it adds to the state.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,22 @@ use crate::{
         ExecutionError, InvalidBlock, RequestFault, Unlimited, evm::Refusal, schedules::Schedules,
     },
     genesis::ChainSpec,
+    receipts::Receipt,
     state::{FlatState, StateDiff},
 };
 
-/// Executes a final block on the state below it. Returns its changes, and at least the accounts and slots that it creates.
-///
-/// No trie is read or updated, so the storage roots in the changes are stale. The block's record is not verified again.
+/// The result of [`reexecute_block`].
+#[derive(Debug)]
+pub struct Reexecuted {
+    /// The block's changes, with stale storage roots.
+    pub diff: StateDiff,
+    /// At least the accounts and slots that it creates.
+    pub created: BTreeSet<Key>,
+    /// Its receipts, not yet compared with the header.
+    pub receipts: Vec<Receipt>,
+}
+
+/// Executes a final block on the state below it. No trie is read or updated, and the block's record is not verified again.
 ///
 /// # Errors
 /// When the state cannot be read, a transaction is invalid, or the gas used differs from the header.
@@ -22,7 +32,7 @@ pub fn reexecute_block(
     spec: &ChainSpec,
     block: &Block,
     state: &dyn FlatState,
-) -> Result<(StateDiff, BTreeSet<Key>), ExecutionError> {
+) -> Result<Reexecuted, ExecutionError> {
     let header = &block.header;
     let schedules = Schedules::read(spec, state)?;
     let rules = schedules.rules_of(spec, header)?;
@@ -50,5 +60,9 @@ pub fn reexecute_block(
         created.extend(write.keys());
         write.apply(state, &mut diff)?;
     }
-    Ok((diff, created))
+    Ok(Reexecuted {
+        diff,
+        created,
+        receipts: run.receipts,
+    })
 }
