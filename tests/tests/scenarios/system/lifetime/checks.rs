@@ -113,7 +113,16 @@ pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
 /// Checks that there is one chain with every acknowledged transaction, that its proofs verify, that its archive is intact, and
 /// that every alert is resolved.
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
-    let status = settled(&site).await?;
+    let mut status = settled(&site).await?;
+    if site.deployment.managed {
+        // Replacements that were not needed stay for a while, and are in no plan meanwhile.
+        let wanted = status.target_nodes + site.deployment.spares();
+        status = site
+            .until("surplus nodes to be removed", |now| {
+                now.nodes.len() == wanted
+            })
+            .await?;
+    }
     ensure!(
         status.origin.height().0 == site.deployment.origin,
         "the origin is {}",
