@@ -52,11 +52,15 @@ async fn one_container_heals_and_keeps_its_chain() -> anyhow::Result<()> {
         run("run --rm axolotl-chain:test genesis template --chain-id 4242 --dev").await?,
     )?;
     fs::set_permissions(&template, fs::Permissions::from_mode(0o644))?;
+    let shared = tempfile::tempdir()?;
+    fs::set_permissions(&shared, fs::Permissions::from_mode(0o777))?;
+    fs::write(shared.path().join("pass"), "a password for the backup\n")?;
+    let backup = format!("-v {}:/backup", shared.path().display());
     let (Container(name), port) = (
         &Container(format!("axt{}-chain", std::process::id())),
         free_port()?,
     );
-    run(&format!("run --detach --name {name} --read-only --cap-drop ALL -p 127.0.0.1:{port}:8545 -v {}:/chain.json:ro axolotl-chain:test up --genesis /chain.json", template.path().display())).await?;
+    run(&format!("run --detach --name {name} --read-only --cap-drop ALL -p 127.0.0.1:{port}:8545 {backup} -v {}:/chain.json:ro axolotl-chain:test up --genesis /chain.json", template.path().display())).await?;
     healthy(name).await?;
     let gateway = [JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?];
     assert_eq!(gateway[0].chain_id().await?, 4242);
@@ -82,6 +86,19 @@ async fn one_container_heals_and_keeps_its_chain() -> anyhow::Result<()> {
 
     run(&format!("stop {name}")).await?;
     assert_eq!(run(&format!("wait {name}")).await?.trim(), "0");
+    run(&format!("start {name}")).await?;
+    healthy(name).await?;
+    checks::all_present(&gateway, &receipts).await?;
+
+    // The volume is lost, and Docker alone restores it.
+    let copy = "/backup/copy --password-file /backup/pass";
+    run(&format!("exec {name} axolotl backup {copy}")).await?;
+    run(&format!("rm --force --volumes {name}")).await?;
+    run(&format!(
+        "create --name {name} -p 127.0.0.1:{port}:8545 {backup} axolotl-chain:test"
+    ))
+    .await?;
+    run(&format!("run --rm --volumes-from {name} axolotl-chain:test restore {copy} --old-site-is-off --accept-data-loss")).await?;
     run(&format!("start {name}")).await?;
     healthy(name).await?;
     checks::all_present(&gateway, &receipts).await
