@@ -342,8 +342,9 @@ mod timed {
         );
         loss::nothing_done(&hands.cluster, before.records.len(), here).await?;
         let events = hands.cluster.events().await?.into_iter();
-        let is_token = |event: &Event| event.code == "token_issued";
-        let decided = events.filter(|event| event.kind == EventKind::Decision && !is_token(event));
+        // The harness requests the nodes' tokens, and each request is audited.
+        let is_ours = |event: &Event| event.actor.is_some() || event.code == "token_issued";
+        let decided = events.filter(|event| event.kind == EventKind::Decision && !is_ours(event));
         let decided: Vec<String> = decided.map(|event| event.message).collect();
         ensure!(
             decided.len() < 20,
