@@ -74,6 +74,12 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
         "{:?}",
         status.spares
     );
+    // A replacement that was not needed is removed after a grace period, and is in no plan until then.
+    ensure!(
+        !site.deployment.managed || status.nodes.len() == status.target_nodes + status.spares.ready,
+        "surplus nodes among {:?}",
+        status.nodes.keys()
+    );
     ensure!(
         status.replicas.len() == site.all(Kind::Etcd).len(),
         "{:?}",
@@ -113,16 +119,7 @@ pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
 /// Checks that there is one chain with every acknowledged transaction, that its proofs verify, that its archive is intact, and
 /// that every alert is resolved.
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
-    let mut status = settled(&site).await?;
-    if site.deployment.managed {
-        // Replacements that were not needed stay for a while, and are in no plan meanwhile.
-        let wanted = status.target_nodes + site.deployment.spares();
-        status = site
-            .until("surplus nodes to be removed", |now| {
-                now.nodes.len() == wanted
-            })
-            .await?;
-    }
+    let status = settled(&site).await?;
     ensure!(
         status.origin.height().0 == site.deployment.origin,
         "the origin is {}",
