@@ -61,6 +61,9 @@ use self::{
 pub use self::{copy::StoreCopy, error::StoreError};
 use crate::alerts::journal::Journal;
 
+/// Silences sled's line for each buffer of a failed write. It also returns the error to the store, which names the cause.
+pub const LOG_FILTER: &str =
+    "sled::pagecache::iobuf=off,sled::pagecache::logger=off,sled::context=off";
 /// Events kept for `Last-Event-ID`; older ones are dropped.
 pub const MAX_EVENTS: usize = 1_000;
 /// Key of the recoveries' intent and ballots in `meta`.

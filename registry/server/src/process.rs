@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use axolotl_common::error_chain;
+use axolotl_registry::store;
 use axolotl_service::{
     log_files, signals,
     telemetry::{self, LogFormat},
@@ -21,9 +22,6 @@ use crate::{
 const END_TIMEOUT: Duration = Duration::from_secs(8);
 /// Threads for blocking work on the disk: more would only wait for the same lock.
 const BLOCKING_THREADS: usize = 8;
-/// Sled logs a failed write once for each buffer, and also returns it to the store, which names the cause.
-const QUIET_LIBRARIES: &str =
-    "sled::pagecache::iobuf=off,sled::pagecache::logger=off,sled::context=off";
 
 pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -49,7 +47,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     // A huge page of which little is used stays resident as a whole. On a kernel without huge pages there is
     // nothing to turn off. Nodes that this process starts inherit the setting.
     let _ = disable_transparent_huge_pages(true);
-    telemetry::init_concise(config.log_format, QUIET_LIBRARIES, &config.rust_log);
+    telemetry::init_concise(config.log_format, store::LOG_FILTER, &config.rust_log);
     for warning in warnings {
         tracing::warn!("{warning}");
     }
