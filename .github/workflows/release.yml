@@ -16,6 +16,7 @@ jobs:
           - {arch: x86_64, runner: ubuntu-24.04}
           - {arch: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
+    continue-on-error: ${{ matrix.arch == 'arm64' }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
@@ -30,6 +31,8 @@ jobs:
 
   publish:
     needs: packages
+    # Also runs if arm64 failed or timed out. Without x86_64, the first download fails and nothing is published.
+    if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -42,7 +45,18 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - uses: actions/download-artifact@v8
         with:
-          path: built
+          name: axolotl-x86_64
+          path: built/x86_64
+      - uses: actions/download-artifact@v8
+        id: arm64
+        continue-on-error: true
+        with:
+          name: axolotl-arm64
+          path: built/arm64
+      - if: steps.arm64.outcome != 'success'
+        run: |
+          rm -rf built/arm64
+          echo "::warning::No arm64 packages; publishing x86_64 only"
       - run: ./scripts/publish.sh built/*
         env:
           GH_TOKEN: ${{ github.token }}
