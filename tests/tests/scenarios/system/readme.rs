@@ -19,7 +19,10 @@ fn readme(name: &str) -> anyhow::Result<Vec<Step>> {
     let text = std::fs::read_to_string(binaries::repository().join(name))?;
     let steps = steps(&text);
     for step in &steps {
-        let typed = matches!(step.language.as_deref(), Some("bash" | "python"));
+        let typed = matches!(
+            step.language.as_deref(),
+            Some("bash" | "console" | "python")
+        );
         ensure!(
             !typed || step.mark.is_some(),
             "{name}:{}: commands that no test runs",
@@ -73,12 +76,16 @@ fn shows(said: &str, shown: &Step) -> anyhow::Result<()> {
         "line {}: no output is shown",
         shown.line
     );
+    has_lines(said, &shown.text)
+}
+
+/// Checks that the output has every line of `expected`, in order.
+fn has_lines(said: &str, expected: &str) -> anyhow::Result<()> {
     let mut lines = said.lines();
-    for wanted in shown.text.lines() {
+    for wanted in expected.lines() {
         ensure!(
             lines.any(|line| fits(wanted, line)),
-            "line {}: no line {wanted:?} in\n{said}",
-            shown.line
+            "no line {wanted:?} in\n{said}"
         );
     }
     Ok(())
@@ -156,6 +163,21 @@ async fn the_commands_do_as_the_readme_says() -> anyhow::Result<()> {
             match mark {
                 "shows what follows" => {
                     shows(&run(&step.text).await?, next.context("nothing follows")?)?;
+                }
+                "transcript" => {
+                    let transcript = step.text.strip_prefix("$ ").context("no prompt")?;
+                    for entry in transcript.split("\n$ ") {
+                        let (command, output) = entry.split_once('\n').context("no output")?;
+                        // The status trails a change by a heartbeat. The other commands change the chain, so they run once.
+                        if command == "axolotl status" {
+                            wait::until(command, SOON, async || {
+                                has_lines(&run(command).await?, output)
+                            })
+                            .await?;
+                        } else {
+                            has_lines(&run(command).await?, output)?;
+                        }
+                    }
                 }
                 "with password" => {
                     let text = format!("{} --password-file $HOME/password", step.text.trim_end());
