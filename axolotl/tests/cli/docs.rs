@@ -3,14 +3,28 @@
 //!
 //! `…` in an expected line stands for anything: keys are random. With `AXOLOTL_UPDATE_DOCS=1` the
 //! blocks that differ are rewritten, and the test passes.
+//!
+//! Options that many commands share are described once, in a table; each help only names them.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use crate::{
     fake::{Fake, Faults},
     proofs,
     tool::{Home, axolotl},
 };
+
+/// An option is shared if this many commands describe it identically. Rarer ones are easier to read in place.
+const MIN_SHARING_COMMANDS: usize = 8;
+/// Header of the page's table of shared options.
+const SHARED_HEADER: &str = "| Shared option | Meaning |\n|---|---|\n";
+/// Indentation of `--flag` in a help. Descriptions continue further to the right.
+const FLAG_INDENT: usize = 6;
+/// Columns of a help.
+const HELP_WIDTH: usize = 100;
 
 fn page() -> PathBuf {
     std::path::absolute("../docs/cli.md").unwrap()
@@ -103,6 +117,83 @@ async fn show(home: &Home, fake: &Fake, words: &str) -> Vec<String> {
     lines
 }
 
+/// Splits a help into options with their continuation lines, and other lines.
+fn entries(help: &[String]) -> impl Iterator<Item = &[String]> {
+    help.chunk_by(|_, next| next.len() - next.trim_start().len() > FLAG_INDENT)
+}
+
+/// Returns the flag and the unwrapped description of an entry, if it is an option.
+fn parse_option(entry: &[String]) -> Option<(String, String)> {
+    let text = entry.join(" ");
+    let (flag, description) = text.trim_start().split_once("  ")?;
+    let words: Vec<&str> = description.split_whitespace().collect();
+    flag.starts_with('-')
+        .then(|| (flag.to_owned(), words.join(" ")))
+}
+
+/// Returns the shared flags, each with its most frequent description.
+fn shared_options(outputs: &[Vec<String>]) -> BTreeMap<String, String> {
+    let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
+    for output in outputs {
+        for option in entries(output).filter_map(parse_option) {
+            *counts.entry(option).or_default() += 1;
+        }
+    }
+    let mut counts: Vec<_> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| *count);
+    let mut shared = BTreeMap::new();
+    for ((flag, description), count) in counts {
+        if count >= MIN_SHARING_COMMANDS {
+            shared.insert(flag, description);
+        }
+    }
+    shared
+}
+
+/// Replaces the shared options of a help with a list of their flags at its end.
+fn fold_shared(help: &[String], shared: &BTreeMap<String, String>) -> Vec<String> {
+    let mut folded: Vec<String> = Vec::new();
+    let mut flags: Vec<String> = Vec::new();
+    for section in help.split(String::is_empty) {
+        let mut kept: Vec<String> = Vec::new();
+        for entry in entries(section) {
+            match parse_option(entry) {
+                Some((flag, text)) if shared.get(&flag) == Some(&text) => flags.push(flag),
+                _ => kept.extend_from_slice(entry),
+            }
+        }
+        let only_heading_left = kept.len() == 1 && section.len() > 1;
+        if !only_heading_left {
+            folded.extend(kept);
+            folded.push(String::new());
+        }
+    }
+    if flags.is_empty() {
+        return help.to_vec();
+    }
+    let mut line = "Shared options:".to_owned();
+    for flag in flags {
+        if line.len() + 2 + flag.len() > HELP_WIDTH {
+            folded.push(std::mem::take(&mut line));
+        }
+        line.push_str("  ");
+        line.push_str(&flag);
+    }
+    folded.push(line);
+    folded
+}
+
+/// Returns the page with a current table of shared options.
+fn with_shared_table(text: &str, shared: &BTreeMap<String, String>) -> String {
+    let (before, table) = text.split_once(SHARED_HEADER).unwrap();
+    let (_, after) = table.split_once("\n\n").unwrap();
+    let rows: Vec<String> = shared
+        .iter()
+        .map(|(flag, description)| format!("| `{flag}` | {} |", description.replace('<', "&lt;")))
+        .collect();
+    format!("{before}{SHARED_HEADER}{}\n\n{after}", rows.join("\n"))
+}
+
 #[tokio::test]
 async fn the_page_shows_what_the_commands_print() {
     let text = std::fs::read_to_string(page()).unwrap();
@@ -135,16 +226,21 @@ async fn the_page_shows_what_the_commands_print() {
             "alloc": {"70997970c51812dc3a010c7d01b50e0d17dc79c8": {"balance": "1000000000000000000"}}}"#,
     );
 
+    let mut outputs = Vec::new();
+    for block in blocks(&lines) {
+        let words = block.words.replace("$GENESIS_HASH", &genesis);
+        outputs.push(show(&home, &fake, &words).await);
+    }
+    let shared = shared_options(&outputs);
+
     let mut written: Vec<String> = Vec::new();
     let mut copied = 0;
     let mut faults = Vec::new();
-    for block in blocks(&lines) {
-        let shown = show(
-            &home,
-            &fake,
-            &block.words.replace("$GENESIS_HASH", &genesis),
-        )
-        .await;
+    if with_shared_table(&text, &shared) != text {
+        faults.push(format!("the shared options are now {shared:#?}"));
+    }
+    for (block, output) in blocks(&lines).into_iter().zip(outputs) {
+        let shown = fold_shared(&output, &shared);
         let expected = &lines[block.output.clone()];
         written.extend(
             lines[copied..block.output.start]
@@ -165,7 +261,8 @@ async fn the_page_shows_what_the_commands_print() {
     }
     written.extend(lines[copied..].iter().map(|line| (*line).to_owned()));
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
-        std::fs::write(page(), written.join("\n") + "\n").unwrap();
+        let updated = written.join("\n") + "\n";
+        std::fs::write(page(), with_shared_table(&updated, &shared)).unwrap();
         return;
     }
     assert!(
