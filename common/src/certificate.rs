@@ -132,12 +132,6 @@ impl CommitCertificate {
             .find(|signed| signed.vote.validator == *key)
     }
 
-    /// Whether a chain that has come to this epoch and height lacks the block. The epoch ranks first, since an accepted loss
-    /// continues from a lower block.
-    pub fn is_beyond(&self, epoch: Epoch, height: Height) -> bool {
-        (self.epoch, self.height) > (epoch, height)
-    }
-
     /// Checks that a quorum of `validators` signed this block. Cheap checks come first.
     ///
     /// # Errors

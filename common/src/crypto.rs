@@ -184,6 +184,8 @@ pub mod domain {
     pub const DIRECTIVE: &[u8] = b"axolotl/directive/1\0";
     /// The registry's notice to a process that another process has its key.
     pub const OTHER_PROCESS: &[u8] = b"axolotl/other-process/1\0";
+    /// The authority's notice that a starting validator is an old copy.
+    pub const HOLD: &[u8] = b"axolotl/hold/1\0";
     /// The authority's permission to read a snapshot from a node.
     pub const SNAPSHOT: &[u8] = b"axolotl/snapshot/1\0";
     /// The statement of a sealed validator.

@@ -85,4 +85,6 @@ crate::mutants! {
     AppointmentNeverLapses,
     /// A recovery is judged by `crash`, whatever the owners chose.
     FaultModelIgnored,
+    /// The authority's signature on a record passes for proof that an epoch has ended.
+    SignatureEndsEpoch,
 }

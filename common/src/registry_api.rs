@@ -11,7 +11,7 @@ pub use self::{
     backups::{
         ArchiveEnd, ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH,
         BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
-        DEFAULT_CPU_PERCENT, KnownArchive, RegistryBackupRequest, SNAPSHOT_PATH,
+        DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, RegistryBackupRequest, SNAPSHOT_PATH,
         SNAPSHOT_TICKET_HEADER, SnapshotTicket, VerifiedBlock,
     },
     catch_up::CatchUp,
@@ -38,11 +38,11 @@ pub use self::{
     operator::{PlanResponse, ScaleRequest},
     owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
-    problem::{Problem, RefusalProof, refusal_sign_bytes},
+    problem::{Problem, RefusalProof, hold_sign_bytes, refusal_sign_bytes},
     proposals::{NO_LIVE_QUORUM, PastChange, ProposalReport, ProposalState, ProposalStatus},
     readiness::{
         AWAITING_HEARTBEATS, CERTIFICATE_EXPIRING, HALTED, HUNG, Halt, NodeLoss, Readiness,
-        STORE_DEGRADED, ZONE_AT_RISK,
+        STORE_DEGRADED, UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
     },
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
@@ -60,6 +60,7 @@ pub use self::{
 };
 use crate::fault_model::FaultModel;
 use crate::{
+    FrontierProofs,
     certificate::CommitCertificate,
     crypto::PublicKey,
     evidence::Evidence,
@@ -186,6 +187,9 @@ pub struct RegisterRequest {
     /// Versions of the protocol and of data that the program knows.
     #[serde(default)]
     pub versions: Versions,
+    /// Epoch that governs the node's next block; absent without a chain, and from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<Epoch>,
 }
 
 /// Answer to `POST /register`.
@@ -221,6 +225,12 @@ pub struct RegisterResponse {
     /// Whether the registry has just started, and may yet find a higher one in its archive.
     #[serde(default)]
     pub reads_archive: bool,
+    /// Proofs for the epochs in which the node has or had a seat, from its own on.
+    #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
+    pub proofs: FrontierProofs,
+    /// Present if a restart, or the archive, shows that the node's epoch has ended. A starting validator then does not vote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Box<RefusalProof>>,
 }
 
 /// One node in `GET /discover`.
@@ -359,6 +369,9 @@ pub struct Heartbeat {
     /// When the node's TLS certificate expires, seconds since 1970; present once it is due for renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_expiry: Option<u64>,
+    /// The last certificates of the epochs in `wanted_ends`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub epoch_ends: Vec<CommitCertificate>,
 }
 
 /// Damage to the blocks of a node.
@@ -391,9 +404,18 @@ pub struct HealthResponse {
     /// 0: at the node's own interval.
     #[serde(default)]
     pub heartbeat_interval_ms: u64,
-    /// The highest certificate that the registry knows, if the node signed it and lacks its block.
+    /// The highest certificate that the registry knows, if the node is a validator that lacks its block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
+    /// Proofs for the epochs in which the node has or had a seat, from its own on.
+    #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
+    pub proofs: FrontierProofs,
+    /// Whether a validator that was held at its start stays so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
+    /// Ended epochs whose last certificate the registry lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub wanted_ends: Vec<Epoch>,
 }
 
 /// One node in `GET /status`. The first eight fields keep the names that scripts of the original system read.
@@ -499,6 +521,9 @@ pub struct NodeStatus {
     /// Pooled transactions that wait behind a nonce gap; included in `tx_pool_size`.
     #[serde(default)]
     pub tx_pool_queued: usize,
+    /// Whether gateways leave the node out, because it is an old copy or has blocks that are not on the chain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quarantined: bool,
 }
 
 /// `GET /status`.

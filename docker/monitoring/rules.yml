@@ -60,7 +60,7 @@ groups:
           runbook: docs/runbooks.md#axolotlcrashloop
       - alert: AxolotlRegistryFenced
         expr: >-
-          axolotl_registry_warnings{code=~"cut_off|refused|old_store|foreign_genesis"} == 1
+          axolotl_registry_warnings{code=~"cut_off|refused|old_store|foreign_genesis|old_copy|forked"} == 1
         for: 30s
         labels:
           severity: critical
@@ -169,7 +169,7 @@ groups:
           runbook: docs/runbooks.md#axolotldatalost
       - alert: AxolotlDiskDamaged
         expr: >-
-          axolotl_registry_warnings{code=~"blocks_damaged|blocks_repaired|store_lost_writes"} == 1
+          axolotl_registry_warnings{code=~"blocks_damaged|blocks_repaired|store_lost_writes|conflicting_blocks"} == 1
         labels:
           severity: warning
         annotations:

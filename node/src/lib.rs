@@ -30,6 +30,7 @@ mod progress;
 mod prune;
 pub mod registry_link;
 mod release;
+mod repair;
 mod resources;
 mod scrub;
 mod tasks;

@@ -1,19 +1,16 @@
-//! Reads the block log through in the background, and repairs damaged blocks from peers or the consensus log. Then it reads the
-//! state store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis
-//! document is checked, too.
+//! Reads the block log through in the background, and notes damaged blocks for their [repair](crate::repair). Then it reads the state
+//! store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis document is
+//! checked, too.
 //!
-//! A pass runs once per `SCRUB_INTERVAL`, slowly, and at once and at full speed when a damaged block was met, which a
-//! client or a peer had asked for.
+//! A pass runs once per `SCRUB_INTERVAL`, slowly. Damage seldom comes alone, so a new damaged block starts one at once.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
-use axolotl_common::{Height, PublicKey};
-use axolotl_consensus::{LogRecord, decided_block};
-use axolotl_engine::sync::add_failures;
-use axolotl_network::{Fault, Network};
-use axolotl_storage::{ConsensusLog, DataDir};
+use axolotl_chain::{Chain, Scrub, ScrubCursor, Scrubbed, StorageError};
+use axolotl_common::Height;
+
+use axolotl_storage::DataDir;
 use tokio::time::Instant;
 
 /// The first pass begins this long after the start, if the interval is longer: a node that is restarted every day is
@@ -23,23 +20,8 @@ const FIRST: Duration = Duration::from_secs(600);
 const BATCH_BYTES: usize = 1 << 20;
 /// Pause between two batches: at most 4 MiB are read in a second, which takes a few per cent of a core.
 const PAUSE: Duration = Duration::from_millis(250);
-/// First and longest pause before the peers are asked again for a block that none of them gave.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// How long a node may run on after a reader has met damage in the state store.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Blocks that no peer has, at which a pass gives up. The next one begins when they are repaired.
-const MAX_UNREPAIRED: usize = 64;
-
-/// Blocks that no peer gave, each with a scrub that stands before it.
-type Unrepaired = BTreeMap<Height, Scrub>;
-
-/// Where a good copy of a block may be.
-#[derive(Clone, Copy)]
-struct Sources<'a> {
-    network: &'a Network,
-    consensus_dir: &'a Path,
-}
 
 /// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
 /// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
@@ -54,42 +36,26 @@ pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
 /// Runs until the node ends, or its disk fails.
 pub(crate) async fn run(
     chain: Chain,
-    network: Network,
     data: Arc<DataDir>,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut unrepaired) = (chain.damaged(), Unrepaired::new());
-    let consensus_dir = data.consensus_dir();
-    let sources = Sources {
-        network: &network,
-        consensus_dir: &consensus_dir,
-    };
-    let (mut due, mut pause) = (Instant::now() + interval.min(FIRST), RETRY.0);
+    let (mut damaged, mut known) = (chain.damaged(), BTreeSet::new());
+    let mut due = Instant::now() + interval.min(FIRST);
+    // A repair may be over before this task looks, so the time of the last find counts too.
+    let mut found = None;
     loop {
-        let known = damaged.borrow().clone();
-        let noticed = async {
-            let noticed = damaged
-                .wait_for(|now| {
-                    if unrepaired.is_empty() {
-                        !now.is_empty()
-                    } else {
-                        !now.is_subset(&known)
-                    }
-                })
-                .await;
-            noticed.map(|_| ())
+        let is_news = |now: &BTreeSet<Height>| {
+            !now.is_subset(&known) || (known.is_empty() && chain.damage_found() != found)
         };
+        let noticed = async { damaged.wait_for(is_news).await.map(drop) };
         tokio::select! {
             () = tokio::time::sleep_until(due) => read_genesis(Arc::clone(&data)).await?,
             noticed = noticed => noticed.context("the chain is gone")?,
-            () = tokio::time::sleep(pause), if !unrepaired.is_empty() => {
-                unrepaired = retry(unrepaired, sources).await?;
-                pause = (2 * pause).min(RETRY.1);
-                continue;
-            }
         }
-        unrepaired = pass(&chain, sources).await?;
-        (due, pause) = (Instant::now() + interval, RETRY.0);
+        read_blocks(&chain).await?;
+        (known, found) = (damaged.borrow().clone(), chain.damage_found());
+        read_store(&chain).await?;
+        due = Instant::now() + interval;
     }
 }
 
@@ -103,44 +69,20 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads every block once, and repairs what it can.
-async fn pass(chain: &Chain, sources: Sources<'_>) -> anyhow::Result<Unrepaired> {
-    let mut unrepaired = Unrepaired::new();
+/// Reads every block once; at full speed while one is damaged.
+async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
     let (damaged, mut scrub) = (chain.damaged(), Scrub::new(chain.clone()));
     loop {
-        let (back, read) = blocking(scrub, read_batch).await?;
+        let read = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
+        let (read, back) = read.await.context("checking the block log panicked")?;
         scrub = back;
         match read? {
             Scrubbed::Whole(_) if damaged.borrow().is_empty() => tokio::time::sleep(PAUSE).await,
             Scrubbed::Whole(_) => {}
-            Scrubbed::Damaged(height) => {
-                tracing::error!(%height, "a block is damaged in the block log; fetching it from peers");
-                if !repair(&scrub, sources, height).await? {
-                    unrepaired.insert(height, scrub.clone());
-                    let (back, skipped) = blocking(scrub, Scrub::skip).await?;
-                    scrub = back;
-                    if !skipped? || unrepaired.len() >= MAX_UNREPAIRED {
-                        break;
-                    }
-                }
-            }
-            Scrubbed::End => break,
+            Scrubbed::Damaged(_) => scrub.skip(),
+            Scrubbed::End => return Ok(()),
         }
     }
-    read_store(chain).await?;
-    Ok(unrepaired)
-}
-
-/// Asks the peers again; returns the blocks that are still damaged, and not pruned.
-async fn retry(unrepaired: Unrepaired, sources: Sources<'_>) -> anyhow::Result<Unrepaired> {
-    let mut left = Unrepaired::new();
-    for (height, scrub) in unrepaired {
-        let (scrub, read) = blocking(scrub, Scrub::step).await?;
-        if read? == Scrubbed::Damaged(height) && !repair(&scrub, sources, height).await? {
-            left.insert(height, scrub);
-        }
-    }
-    Ok(left)
 }
 
 /// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
@@ -167,107 +109,5 @@ fn read_batch(scrub: &mut Scrub) -> Result<Scrubbed, StorageError> {
             Scrubbed::Whole(size) if bytes + size < BATCH_BYTES => bytes += size,
             scrubbed => return Ok(scrubbed),
         }
-    }
-}
-
-async fn blocking<T: Send + 'static>(
-    mut scrub: Scrub,
-    work: impl FnOnce(&mut Scrub) -> T + Send + 'static,
-) -> anyhow::Result<(Scrub, T)> {
-    let done = tokio::task::spawn_blocking(move || {
-        let result = work(&mut scrub);
-        (scrub, result)
-    });
-    done.await.context("checking the block log panicked")
-}
-
-/// Asks each peer for a block, and then the consensus log; returns whether it was replaced.
-async fn repair(scrub: &Scrub, sources: Sources<'_>, height: Height) -> anyhow::Result<bool> {
-    let (network, mut without_receipts) = (sources.network, None);
-    for peer in network.connected() {
-        let Some(found) = fetch(scrub.chain(), network, peer, height).await else {
-            continue;
-        };
-        if found.receipts.is_none() {
-            without_receipts.get_or_insert((peer, found));
-        } else if offer(scrub, network, peer, found).await? {
-            tracing::info!(%height, %peer, "a damaged block was replaced");
-            return Ok(true);
-        }
-    }
-    let dir = sources.consensus_dir.to_owned();
-    let regain = move |scrub: &mut Scrub| Some(scrub.repair(&logged(scrub, &dir, height)?));
-    match blocking(scrub.clone(), regain).await?.1 {
-        Some(Ok(())) => {
-            tracing::info!(%height, "a damaged block was replaced from the consensus log");
-            return Ok(true);
-        }
-        Some(Err(error @ StorageError::Repair { .. })) => {
-            tracing::warn!(%error, "the consensus log holds no valid replacement for a damaged block");
-        }
-        Some(Err(error)) => return Err(error.into()),
-        None => {}
-    }
-    if let Some((peer, found)) = without_receipts
-        && offer(scrub, network, peer, found).await?
-    {
-        tracing::warn!(%height, %peer, "a damaged block was replaced, but no peer has its receipts");
-        return Ok(true);
-    }
-    tracing::warn!(%height, "no peer provided the damaged block; retrying");
-    Ok(false)
-}
-
-/// Returns a block from the consensus log, if its receipts can be computed again. Otherwise a peer may yet provide both.
-fn logged(scrub: &Scrub, dir: &Path, height: Height) -> Option<Replacement> {
-    // The log is being written, and may be damaged too: what can be read is verified.
-    let readable = ConsensusLog::read_all(dir).ok()?.flatten();
-    let records: Vec<_> = readable
-        .take_while(|record| record.height <= height)
-        .filter(|record| record.height == height)
-        .filter_map(|record| LogRecord::decode(&record.bytes).ok())
-        .collect();
-    let chain = &scrub.chain().spec().chain;
-    let (certificate, block) = decided_block(chain, scrub.validators(), height, &records)?;
-    scrub.with_receipts(block.into(), certificate.into())
-}
-
-async fn fetch(
-    chain: &Chain,
-    network: &Network,
-    peer: PublicKey,
-    height: Height,
-) -> Option<Replacement> {
-    let blocks = network.request_blocks(peer, height, 1).await;
-    let block = blocks.ok()?.pop()?;
-    let receipts = network.request_receipts(peer, height, 1).await;
-    let mut found = Replacement {
-        block: block.block,
-        proof: block.proof,
-        receipts: receipts.unwrap_or_default().pop(),
-        failures: None,
-    };
-    add_failures(chain, network, peer, std::slice::from_mut(&mut found))
-        .await
-        .ok()?;
-    Some(found)
-}
-
-/// Replaces the damaged block, unless the peer gave another one.
-async fn offer(
-    scrub: &Scrub,
-    network: &Network,
-    peer: PublicKey,
-    found: Replacement,
-) -> anyhow::Result<bool> {
-    let (_, outcome) = blocking(scrub.clone(), move |scrub| scrub.repair(&found)).await?;
-    match outcome {
-        Ok(()) => Ok(true),
-        Err(error @ StorageError::Repair { .. }) => {
-            tracing::warn!(%peer, %error, "a peer sent an invalid replacement for a damaged block");
-            network.report(peer, Fault::InvalidBlock);
-            Ok(false)
-        }
-        Err(error) => Err(error.into()),
     }
 }

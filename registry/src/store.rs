@@ -22,7 +22,7 @@ use std::{
 };
 
 use axolotl_common::{
-    Appointment, PublicKey, SignedRecord,
+    Appointment, Epoch, PublicKey, SignedRecord,
     recovery::{Ballot, SignedStatement},
     registry_api::{Event, EventKind},
     tokens::{Token, TokenId},
@@ -35,6 +35,7 @@ use axolotl_registry_core::{
         kept::KeptData,
         node::{Equivocation, NodeRecord},
         rights::ValidatorToken,
+        stored::EpochEnd,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -74,6 +75,8 @@ const LEASE: &str = "lease";
 const IMPORTED_TOKEN: &str = "imported_join_token";
 /// Key in `meta` of the appointment of the authority key.
 const APPOINTMENT: &str = "appointment";
+/// Start of the keys in `meta` that each hold the end of an epoch. Earlier releases ignore them, but would refuse a new table.
+const EPOCH_END: &str = "epoch_end.";
 /// Version of this layout.
 const FORMAT: u32 = 3;
 /// In place of the version while a backup or another store is written into the store.
@@ -126,6 +129,25 @@ impl Store {
     /// When the store cannot be opened, or has another format.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         Self::open_any(dir)?.prepare()
+    }
+
+    /// Reads the embedded store of a stopped registry from a temporary copy, since sled repairs and rewrites whatever it opens.
+    ///
+    /// # Errors
+    /// As [`Self::open`], and that of `read`.
+    pub fn inspect<T>(
+        dir: &Path,
+        read: impl FnOnce(&Self) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let copy = embedded::temporary_copy(dir).map_err(|source| StoreError::Db {
+            path: dir.to_owned(),
+            source: source.into(),
+        })?;
+        let store = Self::open_any(&directory(copy.path()))?;
+        if let format @ Some(UNFINISHED | MOVED) = store.format()? {
+            check_format(format, dir.display().to_string())?;
+        }
+        read(&store.prepare()?)
     }
 
     /// Opens an embedded store of any format.
@@ -319,7 +341,21 @@ impl Store {
             upgrade: self.get_meta("upgrade")?,
             maintenance: self.get_meta("maintenance")?,
             certified: self.get_meta("certified")?,
+            epoch_ends: self.epoch_ends()?,
         })
+    }
+
+    fn epoch_ends(&self) -> Result<BTreeMap<Epoch, EpochEnd>, StoreError> {
+        let mut ends = BTreeMap::new();
+        for entry in self.backend.range(Table::Meta, EPOCH_END.as_bytes()) {
+            let (key, value) = entry?;
+            if !key.starts_with(EPOCH_END.as_bytes()) {
+                break;
+            }
+            let end: EpochEnd = decode(Table::Meta.name(), &value)?;
+            ends.insert(end.certificate.epoch, end);
+        }
+        Ok(ends)
     }
 
     /// Returns the genesis, once formed.

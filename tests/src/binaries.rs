@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 /// # Errors
 /// When it is not built.
 pub fn axolotl() -> anyhow::Result<PathBuf> {
-    let path = directory()?.join("axolotl");
+    let path = other().unwrap_or(directory()?.join("axolotl"));
     ensure!(
         path.is_file(),
         "{} is not built; run scripts/test.sh, or `cargo build --release` with the \
@@ -22,6 +22,11 @@ pub fn axolotl() -> anyhow::Result<PathBuf> {
         path.display()
     );
     Ok(path)
+}
+
+/// The program that `TESTED_PROGRAM` names, such as an earlier release.
+pub fn other() -> Option<PathBuf> {
+    std::env::var_os("TESTED_PROGRAM").map(PathBuf::from)
 }
 
 /// The link beside the program under which it is the registry alone; made when it is not there.

@@ -103,3 +103,22 @@ pub fn lose_tail(path: &Path, bytes: u64) -> anyhow::Result<()> {
     file.set_len(length.saturating_sub(bytes))?;
     Ok(file.set_len(length)?)
 }
+
+/// Cuts a node's block log off before the first block at or above a height. docs/protocol.md has the format.
+///
+/// # Errors
+/// When a file operation fails.
+pub fn lose_blocks(data: &Path, first: u64) -> anyhow::Result<()> {
+    const SEGMENT_HEADER: usize = 32;
+    const FRAME: usize = 20;
+    const BLOCK: u8 = 2;
+    let path = segment(data, "blocks");
+    let (bytes, mut at) = (fs::read(&path)?, SEGMENT_HEADER);
+    while let Some(record) = bytes.get(at..at + FRAME + 9) {
+        if record[FRAME] == BLOCK && u64::from_le_bytes(record[FRAME + 1..].try_into()?) >= first {
+            return Ok(fs::write(&path, &bytes[..at])?);
+        }
+        at += FRAME + u32::from_le_bytes(record[8..12].try_into()?) as usize;
+    }
+    Ok(())
+}

@@ -32,7 +32,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::{
     appointment::Nomination,
-    file::{read_decision, write_decision},
+    file::{read_approvals, read_decision, write_decision},
     key::SigningKey,
     review::Reviewed,
 };

@@ -7,6 +7,7 @@
 //! A backup gets its name only after it was synced, read back and verified; older ones are removed only after that. The
 //! registry is notified of each outcome, and warns when backups fail or stay away.
 
+mod disown;
 pub(crate) mod follow;
 pub(crate) mod inspect;
 mod known;
@@ -143,6 +144,10 @@ enum BackupCommand {
   axolotl backup start-over
 If the archive's share is merely not mounted, mount it instead: the new archive would be on the local disk.")]
     StartOver(known::StartOverArgs),
+    /// Give up a later timeline in the archive, such as a drill's, so that this chain continues. Deletes nothing.
+    #[command(after_help = "Example:
+  axolotl backup disown --timeline 512 --accept-data-loss")]
+    Disown(disown::DisownArgs),
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -169,6 +174,7 @@ impl BackupArgs {
         let chain = match &self.command {
             None => &self.chain,
             Some(BackupCommand::StartOver(args)) => &args.chain,
+            Some(BackupCommand::Disown(args)) => &args.chain,
             Some(_) => return None,
         };
         let (registry, local) = (&chain.registry, &chain.registry.local);
@@ -241,6 +247,7 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         Some(BackupCommand::List(args)) => return inspect::list(args, sources),
         Some(BackupCommand::Verify(args)) => return inspect::verify(args, sources).await,
         Some(BackupCommand::StartOver(args)) => return known::start_over(args, sources).await,
+        Some(BackupCommand::Disown(args)) => return disown::run(args, sources).await,
         None => {}
     }
     let url = url_of(args.directory.as_deref().unwrap_or(Path::new("")))?;

@@ -106,6 +106,15 @@ impl KeyPasswordArgs {
         let password = password.as_ref().map(|password| password.as_str());
         Ok(DataDir::open_with(dir, password)?)
     }
+
+    /// Opens the data directory of a stopped node read-only.
+    pub(crate) fn inspect(&self, dir: &Path) -> anyhow::Result<DataDir> {
+        let password = of_keys(self.key_password_file.as_deref())?;
+        Ok(DataDir::inspect(
+            dir,
+            password.as_ref().map(|password| password.as_str()),
+        )?)
+    }
 }
 
 /// Arguments of `init` and `show`.

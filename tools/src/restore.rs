@@ -242,6 +242,7 @@ impl Restore<'_> {
             self.survey
                 .disks
                 .iter()
+                .chain(&self.survey.forked)
                 .any(|disk| disk.is_in_site && disk.state.identity.public_key == key)
         };
         let nodes = self

@@ -6,6 +6,7 @@ pub(crate) mod disk;
 mod dump;
 pub(crate) mod outline;
 pub(crate) mod restart;
+pub(crate) mod stopped;
 pub(crate) mod volume;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_chain::{
-    Chain, ExportProgress, GenesisState, RawBlock, SnapshotContents, StateHistory, StorageOptions,
+    Chain, ExportProgress, GenesisState, SnapshotContents, StateHistory, StorageOptions,
     verify_epochs,
 };
 use axolotl_client::{
@@ -31,11 +32,9 @@ use axolotl_client::{
 };
 use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
-use axolotl_consensus::{Resume, Startup};
-use axolotl_engine::engine::PreviousRun;
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_storage::{
-    ConsensusLog, DataDir, DataDirError,
+    Access, DataDir,
     data_dir::VolumeIdentity,
     files::{At, FileError, sync_dir},
     genesis_file::{GenesisHead, read_genesis},
@@ -43,6 +42,7 @@ use axolotl_storage::{
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use self::stopped::StoppedNode;
 pub use self::{
     dump::DumpArgs,
     restart::{ApplyArgs, RestartCommand, SignArgs},
@@ -241,92 +241,6 @@ pub(crate) fn read_file<T>(
     outcome.with_context(|| path.display().to_string())
 }
 
-/// An export was asked of a directory that a node uses.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "{} is in use by process {pid}: this needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
-     (`axolotl down`); a validator that stops alone is replaced",
-    path.display()
-)]
-struct NodeIsRunning {
-    path: PathBuf,
-    pid: String,
-}
-
-/// Locks the data directory of a stopped node, and opens its chain for reading.
-pub(crate) fn open_stopped(
-    data_dir: &Path,
-    password: &KeyPasswordArgs,
-) -> anyhow::Result<(DataDir, Chain)> {
-    let dir = password
-        .open(data_dir)
-        .or_else(|error| match error.downcast_ref() {
-            Some(DataDirError::Damaged { path, why, advice }) => {
-                // The key of a replaced validator is destroyed on purpose.
-                let remedy = if DataDir::identity(data_dir).is_ok() {
-                    advice
-                } else {
-                    "only the blocks of this node are used"
-                };
-                output::note(&format!("warning: {}: {why}; {remedy}", path.display()));
-                Ok(DataDir::open_without_key(data_dir)?)
-            }
-            _ => Err(error),
-        });
-    if let Err(error) = &dir
-        && let Some(DataDirError::Locked { pid, .. }) = error.downcast_ref()
-    {
-        let (path, pid) = (data_dir.to_owned(), pid.clone());
-        bail!(NodeIsRunning { path, pid });
-    }
-    let dir = dir?;
-    let head = dir.genesis_head()?.with_context(|| {
-        format!(
-            "{}: it holds no chain yet; start its node first",
-            data_dir.display()
-        )
-    })?;
-    let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(data_dir, parameters_of(&head)?, accounts)?;
-    let logged = regain_stopped(&dir, &chain)?.1.reached;
-    let head = chain.head().height();
-    if head < logged {
-        output::note(&format!(
-            "warning: the blocks above {head} are damaged on this node, which had {logged}; its chain ends at block {head}"
-        ));
-    }
-    // The file ends at the newest block then. From here on the chain is only read.
-    chain.close()?;
-    if dir.was_stopped() {
-        dir.mark_stopped()?;
-    }
-    Ok((dir, chain))
-}
-
-/// Takes lost blocks from the consensus log, as the node would at its start, and returns what it would decide then.
-pub(crate) fn regain_stopped(
-    dir: &DataDir,
-    chain: &Chain,
-) -> anyhow::Result<(PreviousRun, Startup)> {
-    let previous = PreviousRun::read(dir, &ConsensusLog::open(&dir.consensus_dir())?.0, chain)?;
-    loop {
-        match previous.decide(chain) {
-            Startup {
-                resume: Resume::Store { certificate, bytes },
-                ..
-            } if !chain.lacks_state() => {
-                chain.replay(&[RawBlock {
-                    records: Vec::new(),
-                    block: bytes.into(),
-                    proof: certificate.into(),
-                }])?;
-                chain.resume_replay()?;
-            }
-            startup => return Ok((previous, startup)),
-        }
-    }
-}
-
 /// Refuses `-`, by which users mean standard output.
 fn check_output(file: &Path) -> Result<(), Usage> {
     if file == Path::new("-") {
@@ -344,7 +258,8 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         let why = "it is a directory; specify a file in it";
         bail!(Usage(format!("{}: {why}", args.file.display())));
     }
-    let (_locked, chain) = open_stopped(&args.data_dir, &args.password)?;
+    let node = StoppedNode::open(&args.data_dir, &args.password)?;
+    let chain = &node.chain;
 
     let unfinished = Unfinished::beside(&args.file);
     let file = unfinished.create()?;
@@ -375,10 +290,12 @@ pub(crate) fn open_chain(
     dir: &Path,
     spec: Arc<ChainSpec>,
     accounts: GenesisState,
+    access: Access,
 ) -> anyhow::Result<Chain> {
     let options = StorageOptions {
         // A checkpoint drops older history: how much the node keeps is not known here.
         state_history: StateHistory::All,
+        access,
         ..StorageOptions::default()
     };
     let bar = output::long_bar(0);
@@ -404,7 +321,7 @@ pub(crate) fn import_into(
     let dir = password.open(data_dir)?;
     dir.take_genesis(genesis, &head)?;
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(data_dir, spec, accounts)?;
+    let chain = open_chain(data_dir, spec, accounts, Access::ReadWrite)?;
     let contents = read_file(file, |file| Ok(chain.import_snapshot(file)?))?;
     chain.close()?;
     drop(chain);

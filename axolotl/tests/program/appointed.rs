@@ -2,7 +2,8 @@
 
 use anyhow::{Context, ensure};
 use axolotl_common::{
-    Appointment, Approval, KeyPair, OfflineKeys, SignedRecord,
+    Appointment, Approval, CommitCertificate, Epoch, FrontierProofs, Hash, Height, KeyPair,
+    OfflineKeys, Round, SignedRecord,
     genesis::DEV_CHAIN_ID,
     registry_api::{Directive, SignedDirective, StopReason},
 };
@@ -103,9 +104,46 @@ async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
         "{answer:?}"
     );
 
+    registry.change(|mind| (mind.holder, mind.beats) = (Some(stolen.clone()), 0));
+    registry.hears(3).await?;
+    node.goes_on(3).await?;
+
     registry.change(|mind| mind.other_process = Some(stolen));
     node.says("keeps running although the registry refuses it")
         .await?;
+    node.goes_on(3).await?;
+    node.stop(&solo.data).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hostile_registry_holds_no_validator_and_proves_no_frontier() -> anyhow::Result<()> {
+    let home = tempfile::tempdir()?;
+    let (solo, hostile) = (Solo::new(home.path())?, KeyPair::from_seed(&[66; 32]));
+    solo.name_authority(&KeyPair::from_seed(&[99; 32]))?;
+    let forged = |epoch| CommitCertificate {
+        epoch: Epoch(epoch),
+        height: Height(1_000_000),
+        round: Round(0),
+        block: Hash([6; 32]),
+        signatures: vec![(solo.public_key(), hostile.sign(b"a precommit"))],
+    };
+    let proofs = FrontierProofs {
+        certificates: vec![forged(0), forged(1)],
+        records: Vec::new(),
+    };
+    let registry = Registry::start(
+        0,
+        Mind {
+            holder: Some(hostile),
+            proofs,
+            ..Mind::default()
+        },
+    )
+    .await?;
+    let node = solo.start().env("REGISTRY_URL", registry.url()).spawn()?;
+    node.ready().await?;
+    registry.hears(3).await?;
     node.goes_on(3).await?;
     node.stop(&solo.data).await?;
     Ok(())

@@ -7,12 +7,12 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_common::{
-    Epoch, Height, KeyPair, Member, NodeId, PublicKey,
+    Epoch, FrontierProofs, Height, KeyPair, Member, NodeId, PublicKey,
     genesis::{DEV_CHAIN_ID, dev_genesis},
     registry_api::{
         ControlAnswer, DiscoverResponse, DiscoveredNode, HealthResponse, Heartbeat, NodeState,
-        Problem, RefusalProof, RegisterRequest, RegisterResponse, Role, SignedDirective, problem,
-        refusal_sign_bytes,
+        Problem, RefusalProof, RegisterRequest, RegisterResponse, Role, SignedDirective,
+        hold_sign_bytes, problem, refusal_sign_bytes,
     },
     signed_request::{RequestSignature, RequestSignatureError},
     tokens::{HEADER_TOKEN, TokenKey, TokenProof},
@@ -44,6 +44,10 @@ pub(crate) struct Mind {
     pub(crate) other_chain: bool,
     /// Who signs that another process has the key of each node that comes.
     pub(crate) other_process: Option<KeyPair>,
+    /// Who signs that each node is an old copy.
+    pub(crate) holder: Option<KeyPair>,
+    /// What every answer shows of the frontier.
+    pub(crate) proofs: FrontierProofs,
     /// Hands out this genesis instead of one with the caller as its only validator.
     pub(crate) genesis: Option<Value>,
     pub(crate) registered: usize,
@@ -219,6 +223,17 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
         }
     };
     Json(RegisterResponse {
+        proofs: mind.proofs.clone(),
+        hold: mind.holder.as_ref().map(|holder| {
+            Box::new(RefusalProof {
+                signature: holder.sign(&hold_sign_bytes(
+                    DEV_CHAIN_ID,
+                    &signature.key,
+                    &request.process,
+                )),
+                appointment: None,
+            })
+        }),
         certificate: None,
         reads_archive: false,
         node_id,
@@ -250,6 +265,8 @@ async fn heartbeat(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Byte
     let answer = json!({
         "node_id": beat.node_id,
         "counted": true,
+        "held": mind.holder.is_some(),
+        "proofs": mind.proofs,
         "state": NodeState::Healthy,
         "last_seen": "",
         "epoch": Epoch(0),

@@ -6,7 +6,8 @@ use crate::{
     SignedRecord, ValidatorSet,
     membership::{PlannedFault, RecordKind, check_planned, check_proposed},
     recovery::{
-        ChainView, ExecuteAdopted, Misplaced, PlaceError, Sets, place_record, restart_record,
+        ChainView, CheckDraft, ExecuteAdopted, Misplaced, PlaceError, Sets, place_record,
+        restart_record,
     },
 };
 
@@ -305,6 +306,8 @@ fn owners_accept_a_loss_of_data_for_one_epoch() {
 }
 
 struct NoLedger;
+
+impl CheckDraft for NoLedger {}
 
 impl ExecuteAdopted for NoLedger {
     type Executed = ();

@@ -36,8 +36,8 @@ pub use judge::{
     with_set,
 };
 pub use place::{
-    Adopted, BlockFault, ChainView, Conflict, ExecuteAdopted, MalformedRecord, Misplaced,
-    PlaceError, Placed, Void, place_draft, place_record,
+    Adopted, BlockFault, ChainView, CheckDraft, Conflict, ExecuteAdopted, MalformedRecord,
+    Misplaced, PlaceError, Placed, Void, ends_epoch, place_draft, place_record,
 };
 pub use promises::{PromiseRefusal, Promises};
 pub use restart::{RestartFault, check_restart, old_validator, restart_record};

@@ -72,7 +72,7 @@ impl ChainView<'_> {
 }
 
 /// The part of the ledger that placing a record needs.
-pub trait ExecuteAdopted {
+pub trait ExecuteAdopted: CheckDraft {
     /// An executed block.
     type Executed;
     /// Failure of the store, which does not depend on the record.
@@ -89,7 +89,10 @@ pub trait ExecuteAdopted {
     /// # Errors
     /// When the block is not valid there, or the store failed.
     fn execute(&self, block: &[u8]) -> Result<Adopted<Self::Executed>, PlaceError<Self::Error>>;
+}
 
+/// The checks of a record's signatures.
+pub trait CheckDraft {
     /// Calls [`check_draft`]. The simulator, whose many nodes check the same drafts, caches the results.
     ///
     /// # Errors
@@ -176,6 +179,48 @@ pub fn place_draft<L: ExecuteAdopted>(
         return Err(Void::InForce.into());
     }
     place(view, (draft, None), block, ledger)
+}
+
+/// Returns whether a record proves that the epoch in force has ended: it passes every check that needs no block. A stolen authority
+/// key alone cannot make such a record.
+pub fn ends_epoch(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
+    let (record, ended) = (&signed.record, view.validators);
+    let step = record.number.0.saturating_sub(ended.epoch().0);
+    let is_founded = || match record.kind {
+        RecordKind::Restart => {
+            check_restart(view.chain, view.authorities, signed).is_ok()
+                && is_answered_for(view, signed)
+        }
+        _ => check_founded(
+            view,
+            (record, Some(signed)),
+            (ended, view.sets),
+            &WithoutBlocks,
+        )
+        .is_ok(),
+    };
+    record.succeeds == ended.record_hash()
+        && (1..=MAX_EPOCH_STEP).contains(&step)
+        && record.expiry_height.is_none()
+        && check_members(record).is_ok()
+        && check_signed(view, signed).is_ok()
+        && (is_founded() || mutant!(SignatureEndsEpoch))
+}
+
+/// The ledger of a check that reads no block.
+struct WithoutBlocks;
+
+impl CheckDraft for WithoutBlocks {}
+
+/// Whether owners or offline keys stand behind a valid restart. The authority's signature alone may be a thief's.
+fn is_answered_for(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
+    match view.validators.ownership() {
+        Some(_) => {
+            signed.record.ownership.is_some()
+                && check_consent(view.chain, view.validators, signed).is_ok()
+        }
+        None => view.authorities.offline.is_some(),
+    }
 }
 
 /// Checks the parts of a signed record that do not depend on the chain.
@@ -293,15 +338,7 @@ fn place_restart(
     if let Some(conflict) = conflict(view, base, handover) {
         let mut known = view.sets.values();
         let is_of_chain = known.any(|set| set.record_hash() == record.succeeds);
-        // The authority's signature alone, which may be a thief's, stops nobody.
-        let is_answered_for = match view.validators.ownership() {
-            Some(_) => {
-                record.ownership.is_some()
-                    && check_consent(view.chain, view.validators, signed).is_ok()
-            }
-            None => view.authorities.offline.is_some(),
-        };
-        return Err(match is_answered_for && is_of_chain {
+        return Err(match is_answered_for(view, signed) && is_of_chain {
             true => conflict.into(),
             false => Void::from(RestartFault::ChainGoesOn).into(),
         });
@@ -320,7 +357,7 @@ fn place_restart(
 }
 
 /// Checks that a record follows from its statements, and that enough nodes staged it if it is no draft any more.
-fn check_founded<L: ExecuteAdopted>(
+fn check_founded<L: CheckDraft>(
     view: &ChainView<'_>,
     (record, signed): Subject<'_>,
     (succeeded, sets): (&ValidatorSet, &Sets),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
+    Approval, Frontier,
     authority::Appointment,
     certificate::CommitCertificate,
     crypto::{PublicKey, Signature, domain, sign_bytes},
@@ -135,7 +136,7 @@ pub struct ArchiveProgress {
         deserialize_with = "crate::text::read_option"
     )]
     pub failure: Option<String>,
-    /// What the archive held when the archiver started; sent once.
+    /// How far the archive reaches. Of the other fields, only `archive` then counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ArchiveEnd>,
     /// The archive that holds `archived`. The registry remembers it.
@@ -170,13 +171,25 @@ pub struct VerifiedBlock {
     pub time: String,
 }
 
-/// The end of one timeline in an archive.
+/// The end of an archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveEnd {
-    /// The epoch with which the timeline begins.
+    /// The epoch with which the timeline of `certificate` begins.
     pub timeline: Epoch,
     /// The last certificate up to the registry's epoch, or else the first after it; null if there is none.
     pub certificate: Option<CommitCertificate>,
+    /// The highest position in a decrypted object, on any timeline that is not disowned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frontier: Option<Frontier>,
+    /// The validators at that position.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub validators: Vec<PublicKey>,
+    /// Their certificate of that block, if they have decided it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<CommitCertificate>,
+    /// A height at which the nodes have another block. `certificate` then proves the archived one, if votes decided it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Height>,
 }
 
 /// Answer to `POST /backup/progress`.
@@ -184,6 +197,22 @@ pub struct ArchiveEnd {
 pub struct ArchiveReceipt {
     /// Changes when `POST /backup/registry` holds something new that a restore needs.
     pub revision: Hash,
+    /// Whether an archive is ahead of this site's validators, so that the archiver must not write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub old_copy: bool,
+    /// A timeline that the archiver is to mark as disowned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disown: Option<Epoch>,
+}
+
+/// `POST /backup/disown`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DisownRequest {
+    /// The timeline in the archive that is later than this chain's.
+    pub timeline: Epoch,
+    /// Approvals of a loss in the epoch in force, where the chain has offline keys or owners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approvals: Vec<Approval>,
 }
 
 /// The continuous backup, in `GET /status`.

@@ -45,7 +45,7 @@ impl From<StatusResponse> for NodeList {
                 rpc_url: node.rpc_url,
                 public_rpc_url: node.public_rpc_url,
                 role: node.role,
-                approved: node.approved,
+                approved: node.approved && !node.quarantined,
             };
             (label, route)
         });

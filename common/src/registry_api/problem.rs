@@ -58,7 +58,7 @@ pub struct Problem {
     pub proof: Option<Box<RefusalProof>>,
 }
 
-/// Proof that the authority refuses a process, because another one has its key.
+/// Proof that the authority refuses a process, because another one has its key, or holds it as an old copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusalProof {
     /// The authority's signature over chain id, key and process.
@@ -72,6 +72,11 @@ pub struct RefusalProof {
 /// this one must not act. A node accepts the notice only with this signature, because it shuts down on it.
 pub fn refusal_sign_bytes(chain_id: u64, key: &PublicKey, process: &ProcessId) -> Vec<u8> {
     sign_bytes(domain::OTHER_PROCESS, &(chain_id, key, process))
+}
+
+/// Returns what the authority signs to keep a starting validator from voting. Nobody else must be able to do that without a proof.
+pub fn hold_sign_bytes(chain_id: u64, key: &PublicKey, process: &ProcessId) -> Vec<u8> {
+    sign_bytes(domain::HOLD, &(chain_id, key, process))
 }
 
 impl Problem {

@@ -20,6 +20,10 @@ pub const HALTED: &str = "halted";
 
 /// Code with which a node reports that its consensus thread or its disk does not respond.
 pub const HUNG: &str = "hung";
+/// Code with which a node reports that its blocks contradict a proof.
+pub const UNFIT_CONFLICT: &str = "unfit_conflict";
+/// Code with which a validator reports that the registry holds it.
+pub const UNFIT_OLD_COPY: &str = "unfit_old_copy";
 
 /// Code of the warning that a TLS certificate is due for renewal.
 pub const CERTIFICATE_EXPIRING: &str = "certificate_expiring";

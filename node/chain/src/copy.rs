@@ -15,7 +15,7 @@
 use std::{
     fs, mem,
     path::{Path, PathBuf},
-    sync::PoisonError,
+    sync::{Arc, PoisonError},
 };
 
 use alloy_primitives::{B256, Bytes};
@@ -25,6 +25,7 @@ use axolotl_ledger::{
     snapshot::{Download, Part, PartError, PartRequest, Progress},
 };
 use axolotl_storage::{
+    Access,
     block_log::BlockLogError,
     files::{At, remove_if_there, sync_dir},
     state_store::{LogTerm, Pending, StateStore},
@@ -36,7 +37,7 @@ use super::{
     error::RepairFault,
     follow::{FollowFault, Follower, begins_epoch},
     lock,
-    open::{STATE_FILE, drop_staged},
+    open::{STATE_FILE, drop_staged, open_store},
     write::receipts_of,
 };
 
@@ -351,26 +352,31 @@ fn replace_state(dir: &Path) -> Result<(), StorageError> {
     Ok(sync_dir(dir)?)
 }
 
-/// Completes an adoption that a crash has interrupted after the copied store had its checkpoint.
-pub(super) fn finish_adoption(dir: &Path, options: &StorageOptions) -> Result<(), StorageError> {
+/// Completes an adoption that a crash has interrupted after the copied store had its checkpoint. Returns the path of the chain's store.
+pub(super) fn finish_adoption(
+    dir: &Path,
+    options: &StorageOptions,
+) -> Result<PathBuf, StorageError> {
     let path = dir.join(COPY_FILE);
-    if !path.exists() {
-        return Ok(());
-    }
     // An unreadable copy is removed when the next one begins.
-    let store = StateStore::open(&path, options.store_cache_bytes, options.state_history);
-    let is_adopted = store.and_then(|store| Ok(store.base()?.0.is_some()));
-    match is_adopted {
-        Ok(true) => replace_state(dir),
-        _ => Ok(()),
+    let has_checkpoint = |store: StateStore| {
+        store
+            .base()
+            .is_ok_and(|(checkpoint, _)| checkpoint.is_some())
+    };
+    if path.exists() && open_store(&path, options).is_ok_and(has_checkpoint) {
+        match options.access {
+            Access::ReadWrite => replace_state(dir)?,
+            Access::ReadOnly => return Ok(path),
+        }
     }
+    Ok(dir.join(STATE_FILE))
 }
 
 impl Inner {
     /// Opens the store of a copy; `None` when it holds none, or is damaged.
     fn read_copy(&self, path: &Path) -> Option<(StateStore, Saved)> {
-        let (cache, history) = (self.options.store_cache_bytes, self.options.state_history);
-        let store = StateStore::open(path, cache, history).ok()?;
+        let store = open_store(path, &self.options).ok()?;
         let store = store
             .with_addresses(Some(self.layers.store().has_addresses()))
             .ok()?;
@@ -394,8 +400,7 @@ impl Inner {
             }
             remove_if_there(path)?;
         }
-        let (cache, history) = (self.options.store_cache_bytes, self.options.state_history);
-        let store = StateStore::open(path, cache, history)?;
+        let store = open_store(path, &self.options)?;
         let store = store.with_addresses(Some(self.layers.store().has_addresses()))?;
         Ok((store, Download::new(block.header.state_root)))
     }
@@ -475,7 +480,7 @@ impl Inner {
         replace_state(&self.dir)?;
 
         let (_, base) = copy.store.base()?;
-        self.layers.replace(copy.store, base);
+        self.layers.replace(Arc::new(copy.store), base);
         self.has_state();
         checkpointer.restart(height.0);
         self.set_tip(tip);

@@ -139,9 +139,6 @@ pub enum Unusable {
     /// The store holds a part of the genesis.
     #[error("the genesis accounts were only partially written")]
     Unfinished,
-    /// The store is ahead of the block log.
-    #[error("it is at block {0}, but the block log ends earlier")]
-    Ahead(Height),
     /// The store's state root differs from the one in the header.
     #[error("its state root at block {height} is {found}, the block says {expected}")]
     Root {

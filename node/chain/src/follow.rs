@@ -13,7 +13,8 @@ use axolotl_common::{
     certificate::CertificateError,
     membership::{PlannedFault, check_planned},
     recovery::{
-        Adopted, BlockFault, ChainView, ExecuteAdopted, Misplaced, PlaceError, place_record,
+        Adopted, BlockFault, ChainView, CheckDraft, ExecuteAdopted, Misplaced, PlaceError,
+        place_record,
     },
 };
 use axolotl_ledger::{
@@ -298,6 +299,8 @@ pub(crate) fn has_body(block: &Block) -> bool {
 /// Reads an adopted block without executing it: those who staged it did, and the record names them. The follower has
 /// compared its body with its header.
 struct Unexecuted<'a>(&'a ChainSpec);
+
+impl CheckDraft for Unexecuted<'_> {}
 
 impl ExecuteAdopted for Unexecuted<'_> {
     type Executed = ();

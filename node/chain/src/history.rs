@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use alloy_primitives::Address;
 use axolotl_common::{
-    BlockProof, Epoch, Hash, Height, Member, owners::Ownership, recovery::fewest_survivors,
+    Epoch, Frontier, Hash, Height, Member, owners::Ownership, recovery::fewest_survivors,
 };
-use axolotl_ledger::{Block, BlockError, ChainSpec, ExecutionError, Transaction, Unlimited};
+use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction, Unlimited};
 use serde::{Deserialize, Serialize};
 
-use crate::{Chain, FollowFault, RawBlock, RecordError, StorageError, Timelines, follow::Follower};
+use crate::{Chain, FollowFault, RawBlock, Rejection, StorageError, Timelines, follow::Follower};
 
 /// The end of a copy of the chain. Archives store it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,15 @@ pub struct Position {
     pub generation: u64,
     /// The owners, if the chain has any.
     pub ownership: Option<Ownership>,
+}
+
+impl Position {
+    /// Returns the part that is compared with other copies.
+    pub fn frontier(&self) -> Frontier {
+        Frontier::new(self.epoch, self.height)
+            .with_hash(self.hash)
+            .on(self.timelines.current().epoch)
+    }
 }
 
 /// The blocks that a disk or snapshot holds.
@@ -115,12 +124,9 @@ pub enum ReplayError {
     /// The validators did not finalise a block.
     #[error(transparent)]
     Unproven(#[from] FollowFault),
-    /// A record has no place.
+    /// A block does not apply.
     #[error(transparent)]
-    Record(#[from] RecordError),
-    /// A block does not execute.
-    #[error(transparent)]
-    Execution(#[from] ExecutionError),
+    Rejected(#[from] Rejection),
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -132,7 +138,15 @@ impl Chain {
     /// # Errors
     /// When one of those is damaged.
     pub fn holdings(&self) -> Result<Holdings, ReplayError> {
-        let (mut history, head) = (History::new(self.spec().clone()), self.head().height());
+        Ok(Holdings {
+            oldest_block: self.oldest_block(),
+            position: self.history_up_to(self.head().height())?.position(),
+        })
+    }
+
+    /// Follows the epochs up to a block.
+    pub(crate) fn history_up_to(&self, head: Height) -> Result<History, ReplayError> {
+        let mut history = History::new(self.spec().clone());
         for height in self.epoch_blocks_below(head.next())? {
             history.follow(
                 &self
@@ -149,10 +163,7 @@ impl Chain {
                     .ok_or(ReplayError::Missing(head))?,
             )?;
         }
-        Ok(Holdings {
-            oldest_block: self.oldest_block(),
-            position: history.position(),
-        })
+        Ok(history)
     }
 
     pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
@@ -165,28 +176,9 @@ impl Chain {
     /// # Errors
     /// At the first block that does not follow.
     pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
-        let chain = &self.spec().chain;
         for raw in blocks {
-            for signed in &raw.records {
-                self.activate(signed, None)?;
-            }
-            match &raw.proof {
-                BlockProof::Record(signed) => drop(self.activate(signed, Some(&raw.block))?),
-                BlockProof::Certificate(certificate) => {
-                    let (tip, height) = (self.tip(), raw.proof.height());
-                    let block = Block::decode(&raw.block, chain.id, &|_| None)
-                        .map_err(FollowFault::from)?;
-                    if raw.proof.block() != Some(Hash(block.hash().0))
-                        || height != tip.height().next()
-                    {
-                        return Err(FollowFault::OtherProof(height).into());
-                    }
-                    certificate
-                        .verify(chain, &tip.validators)
-                        .map_err(|why| FollowFault::Certificate { height, why })?;
-                    self.append(self.execute(block, &Unlimited)?, certificate.clone())?;
-                }
-            }
+            let block = || Block::decode(&raw.block, self.spec().chain.id, &|_| None);
+            self.apply(raw, |_| Ok(self.execute(block()?, &Unlimited)))??;
         }
         Ok(self.publish()?)
     }

@@ -120,7 +120,7 @@ pub(super) struct Layers {
 }
 
 impl Layers {
-    pub(super) fn new(store: StateStore, base: Base, cache_bytes: usize) -> Self {
+    pub(super) fn new(store: impl Into<Arc<StateStore>>, base: Base, cache_bytes: usize) -> Self {
         let inner = Inner {
             tip: base.height(),
             count: 0,
@@ -132,7 +132,7 @@ impl Layers {
             branches_bytes: 0,
         };
         Self {
-            store: RwLock::new(Arc::new(store)),
+            store: RwLock::new(store.into()),
             inner: RwLock::new(inner),
             views: Mutex::default(),
             cache_bytes,
@@ -150,7 +150,7 @@ impl Layers {
     }
 
     /// Replaces everything by the state in another store. No checkpoint may be under way.
-    pub(super) fn replace(&self, store: StateStore, base: Base) {
+    pub(super) fn replace(&self, store: Arc<StateStore>, base: Base) {
         let new = Self::new(store, base, self.cache_bytes);
         let (store, inner) = (new.store.into_inner(), new.inner.into_inner());
         let mut current = self.write();

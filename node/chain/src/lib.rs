@@ -13,7 +13,8 @@
 //! A damaged block after the checkpoint ends the replay: the head stands before it, the block log
 //! says how high it reaches ([`Chain::logged_height`]), and the node fetches what is missing from its
 //! peers, resumes the replay, and must not vote until it stands at that height again. A damaged block before the
-//! checkpoint is noticed when it is read, at the latest by the next [`Scrub`], and replaced by what a peer holds.
+//! checkpoint is noticed when it is read, at the latest by the next [`Scrub`], and replaced by [`Chain::repair`]. A checkpoint above
+//! the log is kept, and the lost blocks count as damaged.
 //!
 //! A node that is far behind takes over the state of its peers ([`StateCopy`]), and then fetches the blocks below
 //! ([`Backfill`]). So it need not have a state before: see [`Chain::lacks_state`]. The same state in a file is a back-up:
@@ -31,6 +32,7 @@
 //! between blocks and are kept in a store of their own: see [`recovery`].
 
 mod addresses;
+mod apply;
 mod backfill;
 mod cache;
 mod checkpoint;
@@ -54,6 +56,8 @@ mod reader;
 pub mod receipt_proof;
 mod records;
 mod recovery;
+mod repair;
+mod rewind;
 mod scrub;
 mod serve;
 mod snapshot_file;
@@ -92,6 +96,7 @@ use axolotl_storage::block_log::{BlockLog, BlockRecord};
 use tokio::sync::watch;
 
 pub use addresses::AddressTransactions;
+pub use apply::{Execution, Rejection};
 pub use backfill::Backfill;
 pub use copy::{CopyFault, EpochWalk, StateCopy, UnfinishedCopy};
 pub use cpu_budget::CpuBudget;
@@ -106,7 +111,8 @@ pub use proofs::{AccountProof, SlotProof};
 pub use prune::MIN_BLOCKS;
 pub use reader::{BlockReader, LogPlace};
 pub use recovery::{Activated, RecordError, Staged};
-pub use scrub::{Replacement, Scrub, Scrubbed};
+pub use repair::Replacement;
+pub use scrub::{Scrub, Scrubbed};
 pub use serve::{MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest};
 pub use snapshot_file::{
     ExportProgress, SnapshotContents, SnapshotFileError, verify_epochs, verify_history,
@@ -145,6 +151,8 @@ struct Inner {
     layers: Arc<Layers>,
     /// Whether the store is empty: the state of a peer is awaited.
     lacks_state: AtomicBool,
+    /// Whether the state has reached the end of the log, so that no store is kept aside any more.
+    is_state_complete: AtomicBool,
     blocks: Arc<BlockLog>,
     tip_lock: RwLock<()>,
     tip: RwLock<Tip>,

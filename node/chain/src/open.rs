@@ -2,9 +2,9 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, atomic::AtomicBool},
+    time::Instant,
 };
 
 use alloy_primitives::B256;
@@ -14,15 +14,14 @@ use axolotl_ledger::{
     state::stored_root,
 };
 use axolotl_storage::{
+    Access,
     block_log::{
         BLOCK_LOG_OPTIONS, BlockLog, BlockLogError, BlockLogReport, BlockRecord, RecordFault,
         raw_transactions,
     },
-    files::{At, create_private_dir},
     genesis_file::load_genesis,
-    legacy_state::LegacyState,
     record_log::LogOptions,
-    schema::Checkpoint,
+    replaced_state::{Replaced, is_legacy},
     state_store::{Base, Pending, StateStore, StoreError},
 };
 use tokio::sync::watch;
@@ -36,8 +35,8 @@ use super::{
     layers::{Layers, StateAt},
     lock,
     metrics::ChainMetrics,
-    records::{RecordStore, Staging, keep_reached, reached},
-    write::damaged,
+    records::{RecordStore, Staging, reached},
+    write::{MAX_NOTED, damaged},
 };
 
 /// Why opening ended.
@@ -75,52 +74,71 @@ impl From<StoreError> for Failure {
 
 /// The state store in the data directory.
 pub(super) const STATE_FILE: &str = "state.redb";
+/// Name of a store that read-only access builds. No such file exists.
+const OVERLAY_ONLY: &str = "state.overlay";
 
 pub(super) fn open(
     dir: &Path,
     spec: Arc<ChainSpec>,
     genesis: &GenesisState,
-    options: StorageOptions,
+    mut options: StorageOptions,
     progress: &mut dyn FnMut(Replay),
 ) -> Result<Inner, StorageError> {
-    create_private_dir(dir)?;
-    finish_adoption(dir, &options)?;
-    let Some(legacy) = LegacyState::set_aside(&dir.join(STATE_FILE))? else {
-        return open_or_rebuild(dir, spec, genesis, options, progress);
-    };
-    tracing::info!("migrating the state store by replaying the block log");
-    // No state sync: the peers are migrating too.
-    let options = StorageOptions {
-        awaits_state_from: None,
-        ..options
-    };
-    let inner = open_or_rebuild(dir, spec, genesis, options, progress)?;
-    // Behind a damaged block, the old file may be the only copy of the state.
-    if inner.tip().head.height() >= inner.logged.0 {
-        legacy.discard()?;
+    options.access.create_dir(dir)?;
+    let mut path = finish_adoption(dir, &options)?;
+    if is_legacy(&path)? {
+        tracing::info!("migrating the state store by replaying the block log");
+        path = vacate(path, Replaced::Legacy, options.access)?;
     }
+    if Replaced::Legacy.path(&path).exists() {
+        // No state sync: the peers are migrating too.
+        options.awaits_state_from = None;
+    }
+    let inner = match try_open(dir, &path, &spec, genesis, options, progress) {
+        Ok(inner) => inner,
+        Err(Failure::Final(error)) => return Err(error),
+        Err(Failure::Rebuild(why)) => {
+            let kept = Replaced::Unusable.path(&path);
+            tracing::warn!(reason = %why, kept_until_rebuilt = %kept.display(), "the state store is unusable; rebuilding it");
+            let path = vacate(path, Replaced::Unusable, options.access)?;
+            try_open(dir, &path, &spec, genesis, options, progress).map_err(Failure::last)?
+        }
+    };
+    inner.discard_replaced_state()?;
     Ok(inner)
 }
 
-fn open_or_rebuild(
-    dir: &Path,
-    spec: Arc<ChainSpec>,
-    genesis: &GenesisState,
-    options: StorageOptions,
-    progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, StorageError> {
-    let path = dir.join(STATE_FILE);
-    let why = match try_open(dir, &path, &spec, genesis, options, progress) {
-        Ok(inner) => return Ok(inner),
-        Err(Failure::Final(error)) => return Err(error),
-        Err(Failure::Rebuild(why)) => why,
-    };
-    tracing::warn!(
-        reason = %why,
-        "the state store is unusable; rebuilding it"
-    );
-    fs::remove_file(&path).at("remove", &path)?;
-    try_open(dir, &path, &spec, genesis, options, progress).map_err(Failure::last)
+/// Sets a store aside, and returns the path for its successor.
+fn vacate(store: PathBuf, why: Replaced, access: Access) -> Result<PathBuf, StorageError> {
+    match access {
+        Access::ReadWrite => Ok(why.set_aside(&store).map(|()| store)?),
+        Access::ReadOnly => Ok(store.with_file_name(OVERLAY_ONLY)),
+    }
+}
+
+/// Opens an inspected chain again, with a state that is rebuilt from the genesis.
+pub(super) fn rebuilt(inner: &Inner, genesis: &GenesisState) -> Result<Inner, StorageError> {
+    let Inner {
+        dir, spec, options, ..
+    } = inner;
+    try_open(
+        dir,
+        &dir.join(OVERLAY_ONLY),
+        spec,
+        genesis,
+        *options,
+        &mut |_| {},
+    )
+    .map_err(Failure::last)
+}
+
+pub(super) fn open_store(path: &Path, options: &StorageOptions) -> Result<StateStore, StoreError> {
+    StateStore::open_as(
+        options.access,
+        path,
+        options.store_cache_bytes,
+        options.state_history,
+    )
 }
 
 fn try_open(
@@ -131,7 +149,7 @@ fn try_open(
     options: StorageOptions,
     progress: &mut dyn FnMut(Replay),
 ) -> Result<Inner, Failure> {
-    let store = StateStore::open(path, options.store_cache_bytes, options.state_history)?
+    let store = open_store(path, &options)?
         .with_origin(spec.origin())
         .with_addresses(options.address_index)?;
     let damage = store.found_damage();
@@ -168,6 +186,7 @@ fn open_over(
     let height = Height(checkpoint.height());
     let log_options = LogOptions {
         segment_bytes: options.segment_bytes,
+        access: options.access,
         ..BLOCK_LOG_OPTIONS
     };
     let (blocks, report) = BlockLog::open(
@@ -179,17 +198,12 @@ fn open_over(
     )
     .map_err(StorageError::from)?;
     log_findings(&report);
-    if blocks.end() < checkpoint.log_position || blocks.top() < height {
-        let epoch = Tip::at(&checkpoint, None)?.head.validators.epoch();
-        keep_reached(dir, (epoch, height))?;
-        return Err(Failure::Rebuild(Unusable::Ahead(height)));
-    }
 
     let lacks_state = is_new && awaits_state(genesis, &options, spec.origin(), &blocks);
     let base = if is_new && !lacks_state {
         // While a view is held, the file cannot reuse the pages that it shows.
         drop(base);
-        write_genesis(&store, dir, spec, genesis)?
+        write_genesis(&store, &options.access.scratch_dir(dir), spec, genesis)?
     } else {
         base
     };
@@ -206,7 +220,8 @@ fn open_over(
             expected: checkpoint.header.state_root,
         }));
     }
-    let tip = tip_of(&checkpoint, &blocks)?;
+    let (proof, lost) = read_tail(&blocks, height)?;
+    let tip = Tip::at(&checkpoint, proof)?;
     let inner = Inner {
         spec: Arc::clone(spec),
         dir: dir.to_owned(),
@@ -215,7 +230,8 @@ fn open_over(
         lacks_state: AtomicBool::new(lacks_state),
         logged: (blocks.top(), checkpoint.log_position),
         reached: reached(dir)?,
-        damage_found: Mutex::default(),
+        damage_found: Mutex::new((!lost.is_empty()).then(Instant::now)),
+        is_state_complete: AtomicBool::new(false),
         blocks: Arc::new(blocks),
         tip_lock: RwLock::default(),
         head: watch::Sender::new(Arc::clone(&tip.head)),
@@ -226,17 +242,13 @@ fn open_over(
         served: Mutex::default(),
         oldest_moves: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(height.0)),
-        records: Mutex::new(RecordStore::open(&dir.join("epochs"))?),
-        staging: Mutex::new(Staging::open(&dir.join("staged"))?),
-        damaged: watch::Sender::default(),
+        records: Mutex::new(RecordStore::open(&dir.join("epochs"), options.access)?),
+        staging: Mutex::new(Staging::open(&dir.join("staged"), options.access)?),
+        damaged: watch::Sender::new(lost),
         failed: OnceLock::new(),
         metrics: ChainMetrics::default(),
         genesis: Arc::new(genesis_block(spec)),
     };
-    // A lost tail may reach below the checkpoint. Its repair is urgent: the consensus log and the state history move on.
-    if let Err(error) = inner.note_damage(inner.stored(height)) {
-        tracing::error!(%error, "the block of the last checkpoint is unreadable");
-    }
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
@@ -284,7 +296,7 @@ fn awaits_state(
 /// Writes the state of block 0 to a new store.
 fn write_genesis(
     store: &StateStore,
-    dir: &Path,
+    scratch: &Path,
     spec: &ChainSpec,
     genesis: &GenesisState,
 ) -> Result<Base, Failure> {
@@ -293,7 +305,7 @@ fn write_genesis(
         GenesisState::Diff(diff) => pending.add(diff.clone()),
         GenesisState::File(path) => {
             tracing::info!(path = %path.display(), "writing the genesis accounts to the state store");
-            let root = load_genesis(path, dir, store).map_err(StorageError::fatal)?;
+            let root = load_genesis(path, scratch, store).map_err(StorageError::fatal)?;
             if root != spec.genesis_block.header.state_root {
                 let path = path.clone();
                 return Err(StorageError::fatal(FatalFault::OtherAccounts { path }).into());
@@ -331,13 +343,23 @@ fn genesis_block(spec: &ChainSpec) -> StoredBlock {
     }
 }
 
-fn tip_of(checkpoint: &Checkpoint, blocks: &BlockLog) -> Result<Tip, StorageError> {
-    let proof = match blocks.read(Height(checkpoint.height())) {
-        Ok(record) => record.and_then(|record| record.proof().ok()),
-        Err(BlockLogError::Damaged { .. }) => None,
-        Err(error) => return Err(error.into()),
-    };
-    Tip::at(checkpoint, proof)
+/// Returns the proof of the checkpoint's block, or else the heights of the lost tail that ends there.
+fn read_tail(
+    blocks: &BlockLog,
+    checkpoint: Height,
+) -> Result<(Option<BlockProof>, BTreeSet<Height>), StorageError> {
+    let mut lost = BTreeSet::new();
+    for height in (0..=checkpoint.0).rev().take(MAX_NOTED).map(Height) {
+        match blocks
+            .read(height)
+            .map(|record| record.map(|record| record.proof()).transpose())
+        {
+            Ok(Ok(proof)) => return Ok((proof.filter(|_| lost.is_empty()), lost)),
+            Ok(Err(_)) | Err(BlockLogError::Damaged { .. }) => lost.insert(height),
+            Err(error) => return Err(error.into()),
+        };
+    }
+    Ok((None, lost))
 }
 
 /// Executes the blocks after the checkpoint again, up to the first that cannot be read.

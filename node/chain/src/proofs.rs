@@ -3,6 +3,8 @@
 //! The tries of the newest blocks are at hand. Those of an older block are computed: the tries of the last checkpoint with
 //! the leaves that were others at that block.
 
+use std::sync::Arc;
+
 use alloy_primitives::{Address, Bytes, U256};
 use axolotl_common::Height;
 use axolotl_ledger::{
@@ -10,7 +12,7 @@ use axolotl_ledger::{
     state::{account_key, prove_account, prove_slot, slot_key},
     update_root,
 };
-use axolotl_storage::state_store::Changed;
+use axolotl_storage::state_store::{Base, Changed};
 
 use super::{Chain, StateUnavailable, layers::StateAt};
 
@@ -91,9 +93,18 @@ impl StateAt {
                 return Ok(done?);
             }
         }
+        let (base, diff) = self.diff_from_checkpoint(MAX_CHANGES)?;
+        Ok(f(&Overlay::new(&*base, &diff))?)
+    }
+
+    /// Returns the last checkpoint, and the leaves and branches in which this state differs from it.
+    pub(super) fn diff_from_checkpoint(
+        &self,
+        max_changes: usize,
+    ) -> Result<(Arc<Base>, StateDiff), StateUnavailable> {
         let changed = self
             .layers
-            .changed_since_checkpoint(self.height, MAX_CHANGES)?;
+            .changed_since_checkpoint(self.height, max_changes)?;
         let Some((base, changes)) = changed else {
             let height = Height(self.height);
             return Err(StateUnavailable::Unprovable { height });
@@ -103,7 +114,7 @@ impl StateAt {
             self.add_leaves(&mut diff, changed)?;
         }
         update_root(&*base, &mut diff)?;
-        Ok(f(&Overlay::new(&*base, &diff))?)
+        Ok((base, diff))
     }
 
     /// Adds the accounts and slots with these keys as they are in this state.

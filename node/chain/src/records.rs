@@ -11,7 +11,7 @@
 //! cannot be read is a promise that this node cannot keep, and ends the process.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -23,8 +23,9 @@ use axolotl_common::{
     recovery::Ballot,
 };
 use axolotl_ledger::block::MAX_ENCODED_BYTES;
-use axolotl_storage::files::{
-    At, FileError, create_private_dir, read_if_there, remove_if_there, write_atomic,
+use axolotl_storage::{
+    Access,
+    files::{At, FileError, read_if_there, remove_if_there, write_atomic},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -71,7 +72,7 @@ fn invalid(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Returns the highest checkpoint that was discarded because the block log had lost its blocks.
+/// Returns the highest checkpoint that release 0.5 discarded because the block log had lost its blocks.
 pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
     let found = read(
         &dir.join(REACHED_FILE),
@@ -82,15 +83,6 @@ pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
     Ok(found.and_then(Result::ok).unwrap_or_default())
 }
 
-/// Keeps the position of a checkpoint that is about to be discarded. It may be the only evidence of its block.
-pub(super) fn keep_reached(dir: &Path, position: (Epoch, Height)) -> Result<(), StorageError> {
-    Ok(write(
-        &dir.join(REACHED_FILE),
-        REACHED_MAGIC,
-        &position.max(reached(dir)?),
-    )?)
-}
-
 /// All recovery and forced records of the chain, one for each recovery. Only their positions and the
 /// newest record are kept in memory.
 #[derive(Debug)]
@@ -98,17 +90,25 @@ pub(super) struct RecordStore {
     dir: PathBuf,
     /// By base and number.
     known: BTreeSet<(Height, Epoch)>,
+    access: Access,
+    /// Records that read-only access has restored from blocks.
+    unwritten: BTreeMap<Epoch, Arc<SignedRecord>>,
     newest: Option<Arc<SignedRecord>>,
 }
 
 impl RecordStore {
-    pub(super) fn open(dir: &Path) -> Result<Self, StorageError> {
-        create_private_dir(dir)?;
+    pub(super) fn open(dir: &Path, access: Access) -> Result<Self, StorageError> {
+        access.create_dir(dir)?;
         let mut store = Self {
             dir: dir.to_owned(),
             known: BTreeSet::new(),
+            access,
+            unwritten: BTreeMap::new(),
             newest: None,
         };
+        if !dir.exists() {
+            return Ok(store);
+        }
         for entry in fs::read_dir(dir).at("list", dir)? {
             let entry = entry.at("list", dir)?;
             let number = entry.file_name().to_str().and_then(number_of);
@@ -126,6 +126,9 @@ impl RecordStore {
     }
 
     fn read(&self, number: Epoch) -> Result<Option<SignedRecord>, StorageError> {
+        if let Some(signed) = self.unwritten.get(&number) {
+            return Ok(Some(SignedRecord::clone(signed)));
+        }
         let path = self.path(number);
         let found = read(&path, RECORD_MAGIC, MAX_RECORD_BYTES, legacy::decode_record)?;
         let why = match found {
@@ -152,7 +155,11 @@ impl RecordStore {
 
     /// Keeps a record, durably.
     pub(super) fn put(&mut self, signed: &Arc<SignedRecord>) -> Result<(), StorageError> {
-        write(&self.path(signed.record.number), RECORD_MAGIC, &**signed)?;
+        let number = signed.record.number;
+        match self.access {
+            Access::ReadWrite => write(&self.path(number), RECORD_MAGIC, &**signed)?,
+            Access::ReadOnly => drop(self.unwritten.insert(number, Arc::clone(signed))),
+        }
         self.note(Arc::clone(signed));
         Ok(())
     }
@@ -189,6 +196,14 @@ impl RecordStore {
         Ok(records)
     }
 
+    /// Returns the records whose base is at this height or above, in the order in which they took force.
+    pub(super) fn since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
+        let known = self.known.range((base, Epoch(0))..);
+        known
+            .filter_map(|(_, number)| self.read(*number).transpose())
+            .collect()
+    }
+
     /// The newest record.
     pub(super) fn newest(&self) -> Option<Arc<SignedRecord>> {
         self.newest.clone()
@@ -212,10 +227,11 @@ struct StagedFile {
 pub(super) struct Staging {
     path: PathBuf,
     staged: Option<Arc<Staged>>,
+    access: Access,
 }
 
 impl Staging {
-    pub(super) fn open(path: &Path) -> Result<Self, StorageError> {
+    pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
         let decode = StagedFile::try_from_slice;
         let staged = match read(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
@@ -232,6 +248,7 @@ impl Staging {
         Ok(Self {
             path: path.to_owned(),
             staged,
+            access,
         })
     }
 
@@ -246,7 +263,8 @@ impl Staging {
             draft: staged.draft.clone(),
             block: staged.block.as_ref().map(|block| block.to_vec()),
         };
-        write(&self.path, STAGED_MAGIC, &file)?;
+        self.access
+            .change(|| write(&self.path, STAGED_MAGIC, &file))?;
         self.staged = Some(Arc::new(staged));
         Ok(())
     }
@@ -254,7 +272,7 @@ impl Staging {
     /// Removes the staged draft, which is obsolete once a record is in force.
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {
         if self.staged.take().is_some() {
-            remove_if_there(&self.path)?;
+            self.access.change(|| remove_if_there(&self.path))?;
         }
         Ok(())
     }

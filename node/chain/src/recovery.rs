@@ -20,10 +20,10 @@ use std::sync::{Arc, PoisonError};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
-    BlockProof, EpochRecord, Hash, SignedRecord,
+    BlockProof, EpochRecord, Hash, Height, SignedRecord,
     recovery::{
-        Adopted, Ballot, BlockFault, ChainView, ExecuteAdopted, PlaceError, Sets, place_draft,
-        place_record,
+        Adopted, Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, PlaceError, Sets,
+        place_draft, place_record,
     },
 };
 use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
@@ -121,6 +121,20 @@ impl Chain {
     /// The newest recovery or forced record of this chain.
     pub fn newest_record(&self) -> Option<Arc<SignedRecord>> {
         lock(&self.inner.records).newest()
+    }
+
+    /// Returns the stored recovery, forced and restart records whose base is at this height or above. After a lost tail, some are not
+    /// in force yet.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn records_since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
+        lock(&self.inner.records).since(base)
+    }
+
+    /// Shows the chain up to its tip as the checks of records see it.
+    pub fn with_view<T>(&self, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
+        self.inner.with_view(&self.inner.tip(), look)
     }
 
     /// The validator sets of the epochs of this chain, the newest last: the one in force, and as many
@@ -221,6 +235,8 @@ impl Inner {
 struct Ledger<'a> {
     chain: &'a Inner,
 }
+
+impl CheckDraft for Ledger<'_> {}
 
 impl ExecuteAdopted for Ledger<'_> {
     type Executed = ExecutedBlock;

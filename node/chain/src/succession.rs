@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use axolotl_common::{Epoch, EpochRecord, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES};
+use axolotl_common::{
+    CommitCertificate, Epoch, EpochRecord, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES,
+};
 use axolotl_ledger::{read_header, read_planned};
 
 use crate::{Chain, StorageError, lock};
@@ -74,6 +76,16 @@ impl Chain {
             signed,
             timestamp,
         }))
+    }
+
+    /// Returns the certificate of the last block of an epoch that has ended, if this node has it.
+    pub fn last_certificate(&self, epoch: Epoch) -> Option<CommitCertificate> {
+        let height = self.successor(epoch).ok()??.height;
+        let raw = self.inner.raw_block(height).ok()??;
+        raw.proof
+            .certificate()
+            .filter(|last| last.epoch == epoch)
+            .cloned()
     }
 
     /// Returns the records that took force right below a block, in it, and by adopting it, in that order; and the block's time.

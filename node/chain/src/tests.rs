@@ -2,6 +2,7 @@ pub(crate) mod crash;
 mod history;
 mod joining;
 mod legacy;
+mod lost_tails;
 mod reader;
 mod scrub;
 pub(crate) mod support;
@@ -236,23 +237,6 @@ fn copies_with_different_damaged_blocks_repair_each_other() {
 }
 
 #[test]
-fn a_discarded_checkpoint_still_shows_how_far_the_chain_had_come() {
-    let dir = tempfile::tempdir().unwrap();
-    let chain = open(dir.path(), options(NEVER));
-    grow(&chain, 5);
-    chain.close().unwrap();
-    drop(chain);
-    fs::remove_dir_all(dir.path().join("blocks")).unwrap();
-    for _ in 0..2 {
-        let chain = open(dir.path(), options(NEVER));
-        assert_eq!(
-            (chain.head().height(), chain.logged_height()),
-            (Height(0), Height(5))
-        );
-    }
-}
-
-#[test]
 fn the_state_store_is_derived() {
     let garbage: [&dyn Fn(&Path); 4] = [
         &|path| fs::remove_file(path).unwrap(),
@@ -273,25 +257,6 @@ fn the_state_store_is_derived() {
         spoil(&dir.path().join("state.redb"));
         assert_eq!(view(&open(dir.path(), options(5))), before, "case {i}");
     }
-}
-
-#[test]
-fn a_log_that_lost_blocks_takes_the_state_back() {
-    let dir = tempfile::tempdir().unwrap();
-    let chain = open(dir.path(), options(NEVER));
-    grow(&chain, 5);
-    let (five, length) = (
-        view(&chain),
-        fs::metadata(segment(dir.path())).unwrap().len(),
-    );
-    grow(&chain, 9);
-    chain.close().unwrap();
-    drop(chain);
-    let bytes = fs::read(segment(dir.path())).unwrap();
-    fs::write(segment(dir.path()), &bytes[..length as usize]).unwrap();
-    let chain = open(dir.path(), options(NEVER));
-    assert_eq!(view(&chain), five);
-    grow(&chain, 9);
 }
 
 #[test]

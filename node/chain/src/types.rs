@@ -9,7 +9,7 @@ use axolotl_common::{
     membership::MAX_MEMBERS,
 };
 use axolotl_ledger::{Block, ChainSpec, Receipt, StateDiff, read_planned};
-use axolotl_storage::{block_log::BLOCK_LOG_OPTIONS, state_store::StateHistory};
+use axolotl_storage::{Access, block_log::BLOCK_LOG_OPTIONS, state_store::StateHistory};
 
 use super::epochs::set_of;
 
@@ -31,6 +31,8 @@ const SMALL_BUDGET_BYTES: u64 = 512 << 20;
 /// Sizes and times of the storage.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
+    /// Whether writes reach the disk.
+    pub access: Access,
     /// A checkpoint is written after this many blocks …
     pub checkpoint_blocks: u64,
     /// … or this long after the last one …
@@ -58,6 +60,7 @@ pub struct StorageOptions {
 impl Default for StorageOptions {
     fn default() -> Self {
         Self {
+            access: Access::ReadWrite,
             checkpoint_blocks: 1_024,
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,

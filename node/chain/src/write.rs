@@ -1,30 +1,33 @@
-//! Writing: applies, logs, publishes and repairs blocks.
+//! Writing: applies, logs and publishes blocks.
 
 use std::{
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Instant,
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, Hash, Height, limits::MAX_RECORDS_AHEAD_BYTES};
+use axolotl_common::{BlockProof, Height, limits::MAX_RECORDS_AHEAD_BYTES};
 use axolotl_ledger::{
     Block, ExecutedBlock, ExecutionError, Receipt, TimeLimit, execute_block, failures,
     receipts::are_receipts_of,
 };
-use axolotl_storage::block_log::{BlockRecord, NewBlock, RecordFault, decode_receipts};
+use axolotl_storage::{
+    block_log::{BlockRecord, NewBlock, RecordFault, decode_receipts},
+    replaced_state::Replaced,
+};
 
 use super::{
-    Inner, RawBlock, Replacement, StorageError, StoredBlock,
+    Inner, RawBlock, StorageError, StoredBlock,
     epochs::Tip,
     error::RepairFault,
-    follow::{begins_epoch, has_body},
+    follow::begins_epoch,
     layers::StateAt,
     lock,
-    open::decode,
+    open::{STATE_FILE, decode},
 };
 
 /// Damaged blocks that are noted; a pass over the log finds the others.
-const MAX_NOTED: usize = 1_024;
+pub(super) const MAX_NOTED: usize = 1_024;
 
 impl Inner {
     pub(super) fn tip(&self) -> Tip {
@@ -187,7 +190,20 @@ impl Inner {
             }
             newer
         });
+        self.discard_replaced_state()?;
         self.checkpoint_if_due()
+    }
+
+    /// Deletes a store that was set aside, once its successor has reached every block of the log.
+    pub(super) fn discard_replaced_state(&self) -> Result<(), StorageError> {
+        let needed = self.logged.0.max(self.spec.origin().first_block());
+        let is_complete = self.head.borrow().height() >= needed;
+        if is_complete && !self.is_state_complete.swap(true, Ordering::Relaxed) {
+            self.options
+                .access
+                .change(|| Replaced::discard_all(&self.dir.join(STATE_FILE)))?;
+        }
+        Ok(())
     }
 
     /// Reads and decodes a block.
@@ -221,44 +237,6 @@ impl Inner {
         }))
     }
 
-    /// Replaces the damaged record of a block at or below the head by a good copy of it. The caller has
-    /// verified the proof.
-    pub(super) fn repair(
-        &self,
-        height: Height,
-        replacement: &Replacement,
-    ) -> Result<(), StorageError> {
-        let refused = |why: RepairFault| StorageError::Repair { height, why };
-        let (bytes, proof) = (&replacement.block, &replacement.proof);
-        let block =
-            Block::decode(bytes, self.spec.chain.id, &|_| None).map_err(|e| refused(e.into()))?;
-        let hash = block.hash();
-        // The index lacks a block that began an epoch until the blocks around it are fetched. Its proof is enough.
-        let is_expected = match self.layers.block(&hash)? {
-            Some(known) => known == height.0,
-            None => height < self.blocks.oldest(),
-        };
-        if block.header.number != height.0 || !is_expected {
-            return Err(refused(RepairFault::OtherBlock(hash)));
-        }
-        if proof.block() != Some(Hash(hash.0)) || proof.height() != height {
-            return Err(refused(RepairFault::OtherProof));
-        }
-        if !has_body(&block) {
-            return Err(refused(RepairFault::OtherBody));
-        }
-        let receipts = replacement.receipts_of(&block).map_err(refused)?;
-        // Old blocks that are dropped meanwhile would take the damaged record along.
-        let _oldest_stays = lock(&self.oldest_moves);
-        // Keeps the tip where it is, so that a checkpoint does not fall between record and index.
-        let _tip_stays = self.tip_lock.read().unwrap_or_else(PoisonError::into_inner);
-        self.log_block(&block, bytes, proof, receipts.as_deref())?;
-        self.blocks.sync()?;
-        lock(&self.cache).remove(height.0);
-        self.damaged.send_if_modified(|known| known.remove(&height));
-        Ok(())
-    }
-
     pub(super) fn note_damage_found(&self) {
         *lock(&self.damage_found) = Some(Instant::now());
     }
@@ -267,8 +245,11 @@ impl Inner {
     pub(super) fn note_damage<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(StorageError::Damaged { height, .. }) = &read {
             self.note_damage_found();
-            self.damaged
-                .send_if_modified(|known| known.len() < MAX_NOTED && known.insert(*height));
+            // A lower block always gets in: it may begin the epoch without which the noted ones cannot be repaired.
+            self.damaged.send_if_modified(|known| {
+                let is_new = known.insert(*height);
+                is_new && (known.len() <= MAX_NOTED || known.pop_last() != Some(*height))
+            });
         }
         read
     }

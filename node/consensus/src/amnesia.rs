@@ -15,7 +15,8 @@ use std::{
 };
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Height, PublicKey, QuorumRule, Round, ValidatorSet, VoteKind,
+    CommitCertificate, Epoch, Frontier, Height, PublicKey, QuorumRule, Round, ValidatorSet,
+    VoteKind,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -182,10 +183,11 @@ impl AmnesiaCheck {
 
     /// Starts the check again if the head lies above the loss.
     pub(crate) fn note_head(&mut self, now: Now, head: &CommitCertificate) {
-        let is_above = |LostVotes {
-                            up_to: (epoch, height),
-                            ..
-                        }| head.is_beyond(epoch, height);
+        let is_above =
+            |LostVotes {
+                 up_to: (epoch, height),
+                 ..
+             }| Frontier::from(head).is_beyond(&Frontier::new(epoch, height));
         if matches!(self.stage, Stage::Following | Stage::AskingAll)
             && self.lost.is_some_and(is_above)
             && !mutant!(UnfitForGood)

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    ChainRef, CommitCertificate, Hash, Height, KeyPair, KeyPrefix, PublicKey, Round, ValidatorSet,
-    VolumeId, genesis::Timing, recovery::SealNote,
+    ChainRef, CommitCertificate, Frontier, Hash, Height, KeyPair, KeyPrefix, PublicKey, Round,
+    ValidatorSet, VolumeId, genesis::Timing, recovery::SealNote,
 };
 use bytes::Bytes;
 
@@ -186,6 +186,12 @@ pub enum Input {
     HighestVoteSeen(Testimony),
     /// A vote of this node from a certificate. It may expose a lost vote, but answers nothing.
     OwnVoteSeen(SignedVote),
+    /// A verified certificate above the head.
+    Certified(CommitCertificate),
+    /// The start of the epoch whose verified record ends the one in force.
+    EpochEnded(Frontier),
+    /// Whether the registry holds this validator as an old copy. A hold must precede the replay.
+    Hold(bool),
     /// Answer to [`crate::Effect::AskHighestVotes`], or at any other time: a peer holds this node's signed statement
     /// that it is sealed.
     SealSeen(SealNote),

@@ -43,6 +43,7 @@
 //!    timer, replay or work. Only certificates move the node on, to the next height.
 //! 9. A validator votes for a change of the validators only if what it sees justifies the change ([`seats`]).
 //! 10. The quorum is that of [`axolotl_common::QuorumRule`], here and everywhere.
+//! 11. Nothing is signed below a certified block that the node lacks, or in an epoch that has provably ended ([`Witnesses`]).
 //!
 //! # Crash and replay
 //! [`Startup`] says which blocks the chain must regain first, and what the log has lost. Then [`Driver::replay`] takes
@@ -90,6 +91,7 @@ mod summaries;
 pub mod timestamps;
 mod validator;
 mod validators;
+mod witnesses;
 
 #[cfg(test)]
 mod test_support;
@@ -116,6 +118,7 @@ pub use pending::NotKept;
 pub use proposer::{Terms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::Relays;
-pub use resume::{DiskEvidence, Resume, Startup, decided_block};
+pub use resume::{DiskEvidence, Resume, Startup, proven_block};
 pub use signatures::Contradiction;
 pub use validator::Validator;
+pub use witnesses::Witnesses;

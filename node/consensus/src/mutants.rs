@@ -148,4 +148,18 @@ axolotl_common::mutants! {
     DeadSetApproved,
     /// The node keeps a proposal that was withdrawn.
     WithdrawalIgnored,
+    /// The node signs below a certified block that it lacks.
+    SignedBelowFrontier,
+    /// The node signs in an epoch that a record has provably ended.
+    EndedEpochIgnored,
+    /// The node believes a certificate without verifying it.
+    FrontierUnverified,
+    /// The node forgets the proofs for epochs that it has not reached yet.
+    LaterProofsDropped,
+    /// A validator votes although the registry held it at its start.
+    HoldIgnored,
+    /// The node regains lost blocks without the records between them.
+    StoredRecordIgnored,
+    /// The node does not regain a block by the record that adopts it.
+    AdoptedBlockUnproven,
 }

@@ -3,12 +3,14 @@
 //!
 //! A block is durable before the next height begins. So a record above the height to decide proves that the block log has lost
 //! blocks, and that this node may have voted on them. Consensus remembers one height only, and must not start until they are back.
-//! They come from this log if it holds a block with a quorum of precommits, and otherwise from peers.
+//! They come from this log if it holds a block with a quorum of precommits or one that a stored record adopts, and otherwise from
+//! peers.
 
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    ChainRef, CommitCertificate, Epoch, Height, PublicKey, ValidatorSet, VolumeId, VoteKind,
+    BlockProof, ChainRef, CommitCertificate, Epoch, Height, PublicKey, SignedRecord, ValidatorSet,
+    VolumeId, VoteKind,
 };
 use bytes::Bytes;
 
@@ -27,11 +29,13 @@ pub enum Resume {
     Consensus,
     /// It stores this lost block, and decides again.
     Store {
-        /// Verified proof that the block is final.
-        certificate: CommitCertificate,
+        /// Proof that the block is final.
+        proof: BlockProof,
         /// The encoded block.
         bytes: Bytes,
     },
+    /// It puts this stored record into force again, and decides again.
+    Activate(Box<SignedRecord>),
     /// It waits until sync has brought the next block, and decides again.
     Fetch,
 }
@@ -49,6 +53,8 @@ pub struct DiskEvidence {
     pub holes: Vec<usize>,
     /// The highest block that the block log or a checkpoint shows the node to have had.
     pub reached: Height,
+    /// The recovery, forced and restart records that it had put into force, at least from the head's height on.
+    pub epochs: Vec<SignedRecord>,
     /// What an earlier run has stored.
     pub amnesia: Amnesia,
 }
@@ -72,15 +78,27 @@ impl Startup {
         chain: &ChainRef,
         next: &HeightStart,
         disk: &DiskEvidence,
-        certified: Option<&CommitCertificate>,
+        certified: &[CommitCertificate],
     ) -> Self {
         // The epoch ranks first: a forced recovery may continue below the heights of the epoch that it ends.
         let position = (next.validators.epoch(), next.height);
         let undecided = last_position(&disk.records).map_or(position, |last| last.max(position));
-        let resume = match decided_block(chain, &next.validators, next.height, &disk.records) {
+        let due = disk.epochs.iter().find(|signed| {
+            signed.record.succeeds == next.validators.record_hash()
+                && signed.record.base_height.next() == next.height
+                && !mutant!(StoredRecordIgnored)
+        });
+        let resume = match proven_block(
+            chain,
+            &next.validators,
+            next.height,
+            &disk.records,
+            &disk.epochs,
+        ) {
             _ if mutant!(ResumedBelowLog) => Resume::Consensus,
             _ if mutant!(SignedBelowLog) => Resume::Consensus,
-            Some((certificate, bytes)) => Resume::Store { certificate, bytes },
+            _ if let Some(signed) = due => Resume::Activate(Box::new(signed.clone())),
+            Some((proof, bytes)) => Resume::Store { proof, bytes },
             None if undecided > position => Resume::Fetch,
             None if disk.reached >= next.height && !mutant!(CheckpointIgnored) => Resume::Fetch,
             None => Resume::Consensus,
@@ -95,7 +113,8 @@ impl Startup {
             own,
         };
         let exposed = certified
-            .and_then(|certificate| certificate.precommit_of(&disk.key))
+            .iter()
+            .filter_map(|certificate| certificate.precommit_of(&disk.key))
             .filter(|vote| end.lacks(vote) && vote.verify(chain) && !mutant!(CertificateIgnored));
         let damage = disk.damage(next, undecided).map(|sign| LostVotes {
             up_to: undecided,
@@ -110,13 +129,16 @@ impl Startup {
             .amnesia
             .votes
             .filter(|lost| !is_stale(lost) && !mutant!(UnfitnessForgotten));
-        let losses = [stored, damage, exposed.as_ref().map(LostVotes::of)];
+        let losses = stored
+            .into_iter()
+            .chain(damage)
+            .chain(exposed.map(|vote| LostVotes::of(&vote)));
         Self {
             resume,
             reached: disk.reached.max(Height(undecided.1.0.saturating_sub(1))),
             end,
             amnesia: Amnesia {
-                votes: losses.into_iter().flatten().reduce(LostVotes::and),
+                votes: losses.reduce(LostVotes::and),
                 seal: disk.amnesia.seal,
             },
         }
@@ -164,8 +186,39 @@ fn last_position(records: &[LogRecord]) -> Option<(Epoch, Height)> {
     of_heights.map(|record| (record.epoch, record.height)).max()
 }
 
+/// Returns the block at `height` that a consensus log holds, if its precommits or one of the records in `epochs` prove it.
+pub fn proven_block(
+    chain: &ChainRef,
+    validators: &ValidatorSet,
+    height: Height,
+    records: &[LogRecord],
+    epochs: &[SignedRecord],
+) -> Option<(BlockProof, Bytes)> {
+    let adopted = |signed: &SignedRecord| {
+        let handover = signed
+            .record
+            .handover
+            .as_deref()
+            .filter(|handover| handover.adopted && !mutant!(AdoptedBlockUnproven))?;
+        records.iter().find_map(|record| match &record.entry {
+            LogEntry::Block { block, bytes } if *block == handover.base => {
+                Some((BlockProof::Record(Box::new(signed.clone())), bytes.clone()))
+            }
+            _ => None,
+        })
+    };
+    let mut here = epochs.iter().filter(|signed| {
+        signed.record.base_height == height && signed.record.number > validators.epoch()
+    });
+    // The record comes first: a forced one may have given up a block that has its precommits.
+    here.find_map(adopted).or_else(|| {
+        decided_block(chain, validators, height, records)
+            .map(|(certificate, bytes)| (certificate.into(), bytes))
+    })
+}
+
 /// Returns the block at `height` whose bytes and quorum of precommits are among the records.
-pub fn decided_block(
+fn decided_block(
     chain: &ChainRef,
     validators: &ValidatorSet,
     height: Height,

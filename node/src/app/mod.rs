@@ -88,7 +88,10 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             .await_own_key(&storage.label, chain, authority, (readiness, &shutdown))
             .await
         {
-            Ok(Some(clearance)) => logs.previous.certified = clearance.certificate,
+            Ok(Some(clearance)) => {
+                (logs.previous.proofs, logs.previous.is_held) =
+                    (clearance.proofs, clearance.is_held);
+            }
             stopped => {
                 close(listeners.stop(), storage).await;
                 stopped?;

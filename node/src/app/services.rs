@@ -26,6 +26,7 @@ use crate::{
     node::Node,
     pool_sync, progress, prune,
     registry_link::{RegistryLink, peers::PeerList, reports::Report},
+    repair,
     resources::ResourceMeter,
     scrub,
     tasks::Tasks,
@@ -94,9 +95,13 @@ impl Services {
             listeners.registry.clone(),
         ));
         tasks.spawn(prune::run(node(), history_requests));
-        tasks.spawn(scrub::run(
+        tasks.spawn(repair::run(
             chain.clone(),
             consensus.network.clone(),
+            data.consensus_dir(),
+        ));
+        tasks.spawn(scrub::run(
+            chain.clone(),
             data.clone(),
             config.scrub_interval,
         ));

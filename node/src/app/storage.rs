@@ -6,7 +6,10 @@ use anyhow::Context;
 use axolotl_chain::Chain;
 use axolotl_common::NodeId;
 
-use axolotl_engine::{engine::PreviousRun, transactions::Readmission};
+use axolotl_engine::{
+    engine::{PreviousRun, repair_from_log},
+    transactions::Readmission,
+};
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{JournalOptions, TxPool, TxPoolLimits};
@@ -64,6 +67,8 @@ impl Storage {
         else {
             return Ok(None);
         };
+        let (repaired, dir) = (chain.clone(), data.consensus_dir());
+        tokio::task::spawn_blocking(move || repair_from_log(&repaired, &dir)).await??;
         genesis::check_trusted(&chain, config.trusted_block)?;
 
         let (log, report) = ConsensusLog::open(&data.consensus_dir())?;

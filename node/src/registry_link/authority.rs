@@ -7,7 +7,9 @@ use axolotl_common::{
     Appointment, Authorities, Authority, ChainRef, Mandate, PublicKey,
     genesis::GenesisDocument,
     membership::follow_owners,
-    registry_api::{Directive, Problem, RegisterRequest, SignedDirective},
+    registry_api::{
+        Directive, Problem, RefusalProof, RegisterRequest, SignedDirective, hold_sign_bytes,
+    },
 };
 use tokio::sync::watch;
 
@@ -154,6 +156,18 @@ impl ObeyedAuthority {
     pub(super) fn cannot_stop(&self, node: &PublicKey) -> bool {
         let heads = self.heads.as_ref();
         heads.is_some_and(|heads| !self.authorities.may_stop(node, &heads.borrow().validators))
+    }
+
+    /// Returns whether the authority has signed this hold of the process that registers with `request`.
+    pub(super) fn holds(
+        &self,
+        caller: PublicKey,
+        request: &RegisterRequest,
+        hold: &RefusalProof,
+    ) -> bool {
+        let notice = hold_sign_bytes(self.chain.id.0, &caller, &request.process);
+        self.appointed(hold.appointment.as_deref())
+            .is_some_and(|authority| authority.key.verify(&notice, &hold.signature))
     }
 
     /// Returns whether `error` is the authority's signed refusal of the process that registers with `request`.

@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    CommitCertificate, Epoch, NodeId,
+    Epoch, FrontierProofs, NodeId,
     genesis::GenesisDocument,
-    registry_api::{Heartbeat, RegisterRequest, RegisterResponse},
+    registry_api::{HealthResponse, Heartbeat, RegisterRequest, RegisterResponse},
 };
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::{
@@ -166,8 +166,10 @@ const CERTIFICATE_INTERVAL: Duration = Duration::from_millis(300);
 /// A node may act under its key.
 #[derive(Debug, Default)]
 pub struct Clearance {
-    /// The highest certificate that the registry knows, if it has answered.
-    pub certificate: Option<CommitCertificate>,
+    /// The registry's proofs of the frontier, if it has answered.
+    pub proofs: FrontierProofs,
+    /// Whether the authority holds this validator as an old copy.
+    pub is_held: bool,
 }
 
 /// Registers until no other process has this node's key, before the node does anything in its name.
@@ -190,7 +192,7 @@ pub async fn register_until_alone(
 ) -> Result<Option<Clearance>, CallError> {
     let mut backoff = Backoff::new();
     let begun = Instant::now();
-    let (mut refusal, mut certificate) = (None::<CallError>, None);
+    let (mut refusal, mut clearance) = (None::<CallError>, Clearance::default());
     loop {
         let Some(answer) = shutdown.run_until_cancelled(client.register(request)).await else {
             return Ok(None);
@@ -198,7 +200,14 @@ pub async fn register_until_alone(
         let mut limit = Duration::ZERO;
         match answer {
             Ok(response) => {
-                (refusal, certificate) = (None, response.certificate.map(|boxed| *boxed));
+                refusal = None;
+                clearance = Clearance {
+                    proofs: response.proofs.with_highest(response.certificate),
+                    is_held: is_validator
+                        && response.hold.is_some_and(|hold| {
+                            authority.holds(client.public_key(), request, &hold)
+                        }),
+                };
                 if response.reads_archive {
                     limit = ARCHIVE_TIMEOUT;
                 }
@@ -211,7 +220,7 @@ pub async fn register_until_alone(
         }
         let pause = match &refusal {
             None if is_validator && begun.elapsed() < limit => CERTIFICATE_INTERVAL,
-            None => return Ok(Some(Clearance { certificate })),
+            None => return Ok(Some(clearance)),
             Some(error) if begun.elapsed() >= OTHER_PROCESS_TIMEOUT => return Err(error.clone()),
             Some(_) => backoff.next_delay(),
         };
@@ -230,8 +239,8 @@ pub enum PresenceUpdate {
     Registered(Box<RegisterResponse>),
     /// The registry's newest epoch is above the node's: it missed a record.
     NewerEpoch(Epoch),
-    /// The node has signed this certificate, and lacked its block.
-    Certified(Box<CommitCertificate>),
+    /// The answer to a heartbeat.
+    Answered(Box<HealthResponse>),
     /// The registry refuses the node permanently.
     Refused(CallError),
 }
@@ -351,13 +360,11 @@ where
                         tracing::info!("heartbeats reach the registry again");
                     }
                     backoff.reset();
-                    if let Some(certificate) = health.certificate {
-                        self.tell(PresenceUpdate::Certified(certificate));
-                    }
                     if health.epoch > beat.epoch {
                         self.tell(PresenceUpdate::NewerEpoch(health.epoch));
                     }
                     let pause = pause_before(interval, health.heartbeat_interval_ms);
+                    self.tell(PresenceUpdate::Answered(Box::new(health)));
                     sleep(pause.min(MIN_HEARTBEAT_INTERVAL)).await;
                     tokio::select! {
                         () = sleep(pause.saturating_sub(MIN_HEARTBEAT_INTERVAL)) => {}

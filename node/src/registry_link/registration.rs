@@ -86,6 +86,15 @@ impl RegistryLink {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             zone: self.zone.clone(),
             versions: VERSIONS,
+            epoch: None,
+        }
+    }
+
+    /// Returns the request of a node that has opened its chain.
+    pub(super) fn request_with(&self, label: NodeId, chain: &Chain) -> RegisterRequest {
+        RegisterRequest {
+            epoch: Some(chain.head().validators.epoch()),
+            ..self.request(Some(label), Some(&chain.spec().genesis))
         }
     }
 
@@ -147,7 +156,7 @@ impl RegistryLink {
         let Some(authority) = authority else {
             return Ok(Some(Clearance::default()));
         };
-        let request = self.request(Some(label.clone()), Some(&chain.spec().genesis));
+        let request = self.request_with(label.clone(), chain);
         let is_validator = chain.head().validators.contains(&self.me.key.public());
         let progress = |error: &CallError| {
             let why = Starting::KeyInUse {

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{
-    Epoch, Hash, Height, PublicKey,
+    CommitCertificate, Epoch, FrontierProofs, Hash, Height, PublicKey,
     registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateReport},
 };
 
@@ -62,7 +62,7 @@ impl RegistryLink {
         let mut tasks = Tasks::default();
         let (updates, received) = mpsc::channel(QUEUE);
         let (node, registry) = (Arc::clone(&report.node), Arc::clone(&this));
-        let genesis = Arc::clone(node.chain.spec());
+        let (ends, epoch_ends) = watch::channel(Vec::new());
         let prompt = Arc::new(Notify::new());
         let label = node.label.clone();
         let (admitted, mut admission) = watch::channel(false);
@@ -76,9 +76,12 @@ impl RegistryLink {
             authority,
             request: {
                 let node = Arc::clone(&node);
-                move || registry.request(Some(node.label()), Some(&genesis.genesis))
+                move || registry.request_with(node.label(), &node.chain)
             },
-            heartbeat: move |seq| heartbeat(&node, seq),
+            heartbeat: move |seq| {
+                let ends = epoch_ends.borrow().clone();
+                heartbeat(&node, seq, ends)
+            },
             updates,
             interval: Some(this.settings.heartbeat_interval),
             label,
@@ -90,7 +93,12 @@ impl RegistryLink {
             let outcome = presence.run(shutdown).await;
             outcome.with_context(|| registry.not_taken())
         });
-        tasks.spawn(listen(received, Arc::clone(&report.node)));
+        tasks.spawn(listen(
+            received,
+            Arc::clone(&report.node),
+            ends,
+            Arc::clone(&prompt),
+        ));
         let peers = report.peers;
         if this.settings.auto_discover {
             tasks.spawn(discover(this.client.clone(), Arc::clone(&peers)));
@@ -150,7 +158,7 @@ fn is_behind(node: &Node, syncing: bool, height: Height) -> bool {
         || (syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
 }
 
-fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
+fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heartbeat {
     let (status, head) = (node.status(), node.chain.head());
     let engine = node.engine.status();
     let evidence = engine.borrow().evidence.values().cloned().collect();
@@ -168,6 +176,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         certificate: head.certificate.clone().map(Box::new),
         timestamp: Some(head.header.timestamp),
         damage: node.damage(),
+        epoch_ends,
         past_halt,
         tls_expiry: expiry
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
@@ -290,25 +299,51 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
     }
 }
 
-/// Logs the registry's news about this node, and notes which epoch is in force.
+/// Passes the registry's answers on, and looks up the certificates that it wants with the next heartbeat.
 async fn listen(
     mut received: mpsc::Receiver<PresenceUpdate>,
     node: Arc<Node>,
+    ends: watch::Sender<Vec<CommitCertificate>>,
+    prompt: Arc<Notify>,
 ) -> anyhow::Result<()> {
+    let mut looked_up = Vec::new();
     while let Some(update) = received.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
                 node.trust.reported(response.epoch);
                 tracing::debug!(role = ?response.role, "registered");
-                if let Some(certificate) = response.certificate {
-                    node.engine.certificate_seen(*certificate);
-                }
+                node.engine
+                    .proofs_seen(response.proofs.with_highest(response.certificate));
             }
             PresenceUpdate::NewerEpoch(epoch) => {
                 node.trust.reported(epoch);
                 tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
-            PresenceUpdate::Certified(certificate) => node.engine.certificate_seen(*certificate),
+            PresenceUpdate::Answered(health) => {
+                node.engine
+                    .proofs_seen(health.proofs.with_highest(health.certificate));
+                if !health.held {
+                    node.engine.release();
+                }
+                if health.wanted_ends != looked_up {
+                    looked_up.clone_from(&health.wanted_ends);
+                    let (chain, wanted) = (
+                        node.chain.clone(),
+                        health.wanted_ends.into_iter().take(FrontierProofs::MAX),
+                    );
+                    let found: Vec<_> = tokio::task::spawn_blocking(move || {
+                        wanted
+                            .filter_map(|epoch| chain.last_certificate(epoch))
+                            .collect()
+                    })
+                    .await?;
+                    let has_news = !found.is_empty();
+                    ends.send_replace(found);
+                    if has_news {
+                        prompt.notify_one();
+                    }
+                }
+            }
             PresenceUpdate::Refused(error) => tracing::debug!(%error, "refused"),
         }
     }

@@ -33,7 +33,8 @@ use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptErr
 
 use self::heights::HeightIndex;
 use super::{
-    files::{FileError, create_private_dir},
+    Access,
+    files::FileError,
     record_log::{Item, LogError, LogOptions, LogReader, RecordLog, Stretch},
 };
 
@@ -50,6 +51,7 @@ pub use axolotl_common::limits::MAX_BLOCK_RECORD_BYTES;
 
 /// Sizes of the block log.
 pub const BLOCK_LOG_OPTIONS: LogOptions = LogOptions {
+    access: Access::ReadWrite,
     segment_bytes: SEGMENT_BYTES,
     max_record_bytes: MAX_BLOCK_RECORD_BYTES,
 };
@@ -352,10 +354,10 @@ impl BlockLog {
         checkpoint: Height,
         position: u64,
     ) -> Result<(Self, BlockLogReport), LogError> {
-        create_private_dir(dir)?;
-        let index = HeightIndex::open(&dir.join("heights.idx"), origin)?;
+        options.access.create_dir(dir)?;
+        let index = HeightIndex::open(&dir.join("heights.idx"), origin, options.access)?;
         let indexed = checkpoint == origin.height() || index.get(checkpoint)?.is_some();
-        let (from, position) = if indexed {
+        let (from, scan_from) = if indexed {
             (checkpoint, position)
         } else {
             (origin.height(), 0)
@@ -363,7 +365,7 @@ impl BlockLog {
         index.truncate(from)?;
         let mut failed = None;
         let mut bad = Vec::new();
-        let (log, opened) = RecordLog::open(dir, options, position, &mut |record| {
+        let (mut log, opened) = RecordLog::open(dir, options, scan_from, &mut |record| {
             if failures::is_record(&record.payload) {
                 return;
             }
@@ -380,6 +382,11 @@ impl BlockLog {
         }
         for position in bad {
             tracing::warn!(position, "ignoring a block log record that is not a block");
+        }
+        // Blocks that a lost tail took below the checkpoint must read as damaged, so that they are repaired.
+        log.skip_to(position)?;
+        if index.top() < checkpoint {
+            index.set(checkpoint, 0)?;
         }
         let mut missing: Vec<(Height, Height)> = Vec::new();
         for height in (from.0 + 1).max(index.oldest().0)..=index.top().0 {

@@ -21,17 +21,16 @@
 //! shortens a file after the header. redb checks this only in a file that it closed. After a crash it would take the length
 //! as it finds it, and panic over the pages that are missing.
 //!
-//! A store that was found damaged loses its header, so that the next open fails at once instead of at the next read of the
-//! damaged block: the store is derived data and is built again then.
+//! A store that was found damaged gets the complement of its header's checksum, so that the next open fails at once instead of at
+//! the next read of the damaged block. No data is overwritten: the store may be the last copy of the state.
 
 mod checksums;
-mod copy_on_write;
 
 use std::{
     collections::{BTreeMap, HashSet},
-    fs::{File, OpenOptions},
+    fs::File,
     io, mem,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
 };
@@ -39,7 +38,7 @@ use std::{
 use redb::StorageBackend;
 
 use self::checksums::Checksums;
-pub(crate) use self::copy_on_write::CopyOnWrite;
+use crate::access::{Access, DataFile};
 
 /// Block of redb: all its reads and writes but those of the header are of whole blocks.
 const BLOCK_BYTES: usize = 4_096;
@@ -67,7 +66,7 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 /// A file with a checksum beside each block.
 #[derive(Debug)]
 pub(crate) struct CheckedFile {
-    file: File,
+    file: DataFile,
     found: FoundDamage,
     /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
     /// It has the blocks written since the last flush.
@@ -82,15 +81,9 @@ impl CheckedFile {
     ///
     /// # Errors
     /// When the file cannot be opened.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).mode(0o600);
-        Self::open_with(path, &options)
-    }
-
-    fn open_with(path: &Path, options: &OpenOptions) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, access: Access) -> io::Result<Self> {
         Ok(Self {
-            file: options.open(path)?,
+            file: access.open(path)?,
             found: FoundDamage::default(),
             writer: Mutex::default(),
             unwritten: RwLock::default(),
@@ -110,7 +103,7 @@ impl CheckedFile {
         self.check(0, 0, read, data, sum)?;
         let blocks = self.len()? / BLOCK_BYTES as u64;
         if blocks < declared_blocks(data) {
-            return self.damaged(self.file.metadata()?.len());
+            return self.damaged(self.file.len()?);
         }
         out.copy_from_slice(&data[..out.len()]);
         Ok(())
@@ -235,12 +228,15 @@ impl CheckedFile {
         let damage = DamagedBlock { offset };
         // The first one is reported.
         let _ = self.found.set(damage);
-        self.drop_header()?;
+        self.mark_damaged()?;
         Err(io::Error::new(io::ErrorKind::InvalidData, damage))
     }
 
-    fn drop_header(&self) -> io::Result<()> {
-        self.file.write_all_at(&[0; SECTOR_BYTES], 0)
+    fn mark_damaged(&self) -> io::Result<()> {
+        let mut header = [0; SECTOR_BYTES - CHECKSUM_BYTES];
+        self.file.read_at(&mut header, 0)?;
+        let mark = checksum(0, &header).map(|byte| !byte);
+        self.file.write_all_at(&mark, header.len() as u64)
     }
 }
 
@@ -306,7 +302,7 @@ fn places(block: u64) -> (u64, u64) {
 
 impl StorageBackend for CheckedFile {
     fn len(&self) -> io::Result<u64> {
-        let length = self.file.metadata()?.len();
+        let length = self.file.len()?;
         let Some(blocks) = (length / BLOCK_BYTES as u64).checked_sub(1) else {
             return Ok(length); // empty, or no store at all
         };
@@ -347,7 +343,7 @@ impl StorageBackend for CheckedFile {
             self.file.write_all_at(&sector, 0)?;
             // Another thread may have found damage meanwhile.
             return match self.found.get() {
-                Some(_) => self.drop_header(),
+                Some(_) => self.mark_damaged(),
                 None => Ok(()),
             };
         }
@@ -368,7 +364,7 @@ mod tests {
     #[test]
     fn every_length_comes_back() {
         let dir = tempfile::tempdir().unwrap();
-        let file = CheckedFile::open(&dir.path().join("file")).unwrap();
+        let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
         let block = BLOCK_BYTES as u64;
         for blocks in [0, 1, 2, 3, 1_024, 1_025, 1_026, 1_027, 5_000] {
             file.set_len(blocks * block).unwrap();
@@ -395,7 +391,7 @@ mod tests {
     #[test]
     fn a_repeated_write_is_skipped_until_the_next_sync() {
         let dir = tempfile::tempdir().unwrap();
-        let file = CheckedFile::open(&dir.path().join("file")).unwrap();
+        let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
         let is_written = |byte| {
             file.write_block(1, &[byte; BLOCK_BYTES]).unwrap();
             let is_queued = !file.unwritten.read().unwrap().is_empty();
@@ -411,7 +407,7 @@ mod tests {
     #[test]
     fn a_block_is_read_as_it_was_written_last_and_is_in_the_file_after_a_sync() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || CheckedFile::open(&dir.path().join("file")).unwrap();
+        let open = || CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
         // Neighbours across the end of a group, then one block in each of more groups than memory holds.
         let scattered = (3..600).map(|group| group * GROUP_BLOCKS);
         let blocks: Vec<u64> = (900..2_100).rev().chain(scattered).collect();
@@ -442,7 +438,7 @@ mod tests {
         const TABLE: redb::TableDefinition<'_, u64, &[u8]> = redb::TableDefinition::new("table");
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let open = || CheckedFile::open(&path).unwrap();
+        let open = || CheckedFile::open(&path, Access::ReadWrite).unwrap();
         let database = redb::Builder::new().create_with_backend(open()).unwrap();
         let (file, mut lengths) = (open(), Vec::new());
         for bytes in [0, 1 << 20, 9 << 20, 0, 0, 0, 0] {

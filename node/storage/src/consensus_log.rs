@@ -22,6 +22,7 @@ use axolotl_common::{
 };
 
 use super::{
+    Access,
     files::{read_if_there, write_atomic},
     record_log::{Item, LogError, LogOptions, LogReader, OpenReport, RecordLog, Records, Stretch},
 };
@@ -50,6 +51,7 @@ const KEPT_FILE: &str = "kept";
 const KEPT_MAGIC: &[u8] = b"AXKEPT1\0";
 
 const OPTIONS: LogOptions = LogOptions {
+    access: Access::ReadWrite,
     segment_bytes: SEGMENT_BYTES,
     max_record_bytes: MAX_CONSENSUS_RECORD_BYTES + PREFIX_BYTES,
 };
@@ -110,13 +112,18 @@ impl ConsensusLog {
         Self::open_with(dir, OPTIONS)
     }
 
+    /// Opens the log of a stopped node read-only.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn inspect(dir: &Path) -> Result<Self, LogError> {
+        let access = Access::ReadOnly;
+        Ok(Self::open_with(dir, LogOptions { access, ..OPTIONS })?.0)
+    }
+
     fn open_with(dir: &Path, options: LogOptions) -> Result<(Self, OpenReport), LogError> {
-        let newest = if dir.is_dir() {
-            let (segments, _) = LogReader::open(dir, options)?.bounds();
-            segments.last().copied().unwrap_or(0)
-        } else {
-            0
-        };
+        let (segments, _) = LogReader::open(dir, options)?.bounds();
+        let newest = segments.last().copied().unwrap_or(0);
         let (log, mut report) = RecordLog::open(dir, options, newest, &mut |_| {})?;
         let reader = log.reader();
         let mut first_heights = BTreeMap::new();
@@ -353,6 +360,7 @@ mod tests {
     use super::*;
 
     const SMALL: LogOptions = LogOptions {
+        access: Access::ReadWrite,
         segment_bytes: 2 << 10,
         max_record_bytes: 1 << 10,
     };

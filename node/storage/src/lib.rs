@@ -9,9 +9,10 @@
 //! | [`block_log`] | blocks, receipts, proofs | after `publish` |
 //! | [`state_store`] | state and indexes at the last checkpoint | derived from the block log |
 //!
-//! The logs and the small records are the only durable truth; the state store can be removed at any
-//! time and is built again from the block log.
+//! The state store can be rebuilt from a complete block log. Without the first blocks it is the only copy of the state: see
+//! [`replaced_state`]. Tools open everything with [`Access::ReadOnly`].
 
+mod access;
 pub mod block_log;
 mod checked_file;
 pub mod consensus_log;
@@ -20,13 +21,14 @@ mod damage_tests;
 pub mod data_dir;
 pub mod files;
 pub mod genesis_file;
-pub mod legacy_state;
 pub mod preimages;
 pub mod record_log;
+pub mod replaced_state;
 pub mod schema;
 pub mod sorter;
 pub mod state_store;
 pub mod usage;
 
+pub use access::Access;
 pub use consensus_log::ConsensusLog;
 pub use data_dir::{DataDir, DataDirError};

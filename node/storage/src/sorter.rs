@@ -5,10 +5,10 @@
 use std::{
     cmp::Reverse,
     collections::BinaryHeap,
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, BufRead, BufReader, BufWriter, Cursor, Read, Write},
     mem,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -166,21 +166,13 @@ impl Sorter {
     }
 }
 
-/// Creates a file that has no name any more.
+/// Creates a file without a name, for appends.
 fn nameless_file(directory: &Path) -> Result<File, FileError> {
-    let path = directory.join("sorting.tmp");
-    let file = OpenOptions::new()
-        .read(true)
+    let file = tempfile::Builder::new()
+        .prefix("sorting")
         .append(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(&path)
-        .at("create", &path)?;
-    // What a crash between the two calls has left.
-    file.set_len(0).at("empty", &path)?;
-    std::fs::remove_file(&path).at("remove", &path)?;
-    Ok(file)
+        .tempfile_in(directory);
+    Ok(file.at("create a file in", directory)?.into_file())
 }
 
 /// One run in the file.

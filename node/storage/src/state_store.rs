@@ -31,6 +31,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, Value};
 use self::levels::{LevelWriter, Run};
 pub use super::checked_file::{DamagedBlock, FoundDamage};
 use super::{
+    Access,
     checked_file::CheckedFile,
     files::hint,
     schema::{
@@ -73,7 +74,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Returns whether the file is damaged and should be removed and rebuilt.
+    /// Returns whether the file is damaged and must be replaced.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Damaged { .. } => true,
@@ -272,7 +273,20 @@ impl StateStore {
     /// # Errors
     /// When it cannot be opened; see [`StoreError::is_damage`].
     pub fn open(path: &Path, cache_bytes: usize, keep: StateHistory) -> Result<Self, StoreError> {
-        let opened = CheckedFile::open(path).map_err(|source| StoreError::Database {
+        Self::open_as(Access::ReadWrite, path, cache_bytes, keep)
+    }
+
+    /// As [`Self::open`], with a choice of access.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_as(
+        access: Access,
+        path: &Path,
+        cache_bytes: usize,
+        keep: StateHistory,
+    ) -> Result<Self, StoreError> {
+        let opened = CheckedFile::open(path, access).map_err(|source| StoreError::Database {
             path: path.to_owned(),
             source: source.into(),
         })?;

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Most archives that are remembered. Each has an archiver of its own, and a site has one or two.
-const MAX_ARCHIVES: usize = 8;
+pub(crate) const MAX_ARCHIVES: usize = 8;
 
 /// A warning about backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]

@@ -20,8 +20,9 @@
 //! | `observe` | derive the inputs of the planner and of recoveries |
 //! | [`readiness`] | what an outage would cause |
 //! | [`planner`] | from desired and observed state to actions |
+//! | [`frontier`] | which nodes and sites are old copies |
 //! | [`state`] | holds the parts; queries across them |
-//! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`] | the parts, each with private state |
+//! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`], `witnesses` | the parts, each with private state |
 //! | `incidents`, `samples`, `waits` | what happened, for people; no decision reads them |
 //! | [`failover`] | the rules by which replicas share a store |
 //! | [`types`] | plain data |
@@ -41,6 +42,7 @@ mod backups;
 pub mod endorsements;
 pub mod failover;
 pub mod fleet;
+pub mod frontier;
 mod handlers;
 mod incidents;
 pub mod membership;
@@ -59,6 +61,7 @@ pub mod types;
 pub mod upgrade;
 mod views;
 mod waits;
+mod witnesses;
 
 use std::time::Duration;
 

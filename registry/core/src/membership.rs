@@ -6,7 +6,7 @@
 pub mod chain;
 pub mod conduct;
 pub mod disruption;
-pub(crate) mod finality;
+
 pub mod proposals;
 mod succession;
 pub mod tenures;

@@ -115,4 +115,12 @@ axolotl_common::mutants! {
     ZoneLeavesEarly,
     /// The registry replaces a validator whose zone is under maintenance.
     ReservedSeatReplaced,
+    /// The registry shows an old copy only its highest certificate.
+    EpochEndsWithheld,
+    /// The registry forgets the last certificates of ended epochs when it restarts.
+    EpochEndsNotStored,
+    /// The registry ignores a later epoch in the archive.
+    LaterArchiveIgnored,
+        /// Validators of an epoch that the store lacks are not shown the archive's last certificate.
+        ArchivedHeadWithheld,
 }

@@ -1,8 +1,11 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
-use axolotl_common::{Appointment, Authority};
 use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId, ProcessId, PublicKey, Signature,
+    Appointment, Authority, Hash,
+    registry_api::{ArchiveReceipt, DisownRequest},
+};
+use axolotl_common::{
+    Epoch, ForkChange, Member, NodeId, PublicKey, Signature,
     genesis::GenesisError,
     params::ParamsRequest,
     recovery::{Ballot, RegistryStart, StartId},
@@ -12,13 +15,12 @@ use axolotl_common::{
         Heartbeat, IncidentsResponse, KnownArchive, MembershipResponse, Notice, OwnerChange,
         PlanResponse, RecoverRequest, RegisterRequest, RegisterResponse, SampleRange,
         SamplesResponse, SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
-        refusal_sign_bytes,
     },
     tokens::TokenId,
 };
 
 use crate::{
-    Now,
+    Now, frontier,
     handlers::{
         announce::{Announced, Announcer},
         disks as disk_reports, endorsing, halts, healing,
@@ -64,6 +66,7 @@ use crate::{
         backup_sources, damage, discovery, disks, maintenance as maintenance_view, readiness,
         status, status::Overview, warnings,
     },
+    witnesses::archives::Archives,
 };
 
 /// Events of one start of the registry are numbered `start << 32 | n`: the numbers grow across restarts without a
@@ -1141,7 +1144,14 @@ impl Core {
     pub fn archive_progressed(&mut self, at: Moment, progress: ArchiveProgress) -> Outcome<()> {
         self.turn(at, |Self { state, .. }, out| {
             match (state.membership.chain(), progress.found.clone()) {
-                (Some(chain), Some(end)) => state.finality.archived(chain, end, out),
+                (Some(chain), Some(end)) => {
+                    state
+                        .certificates
+                        .raise(chain, end.certificate.clone(), out);
+                    state
+                        .archives
+                        .report(progress.archive.map(|archive| archive.place), end);
+                }
                 (Some(_), None) => {
                     if let Some(archive) = progress.archived.and(progress.archive) {
                         state.backups.remember(archive, out);
@@ -1154,6 +1164,26 @@ impl Core {
         })
     }
 
+    /// Returns the answer to `POST /backup/progress`.
+    pub fn archive_receipt(&self, revision: Hash) -> ArchiveReceipt {
+        ArchiveReceipt {
+            revision,
+            old_copy: frontier::unreached_archive(&self.state).is_some(),
+            disown: self.state.archives.disowned(),
+        }
+    }
+
+    /// `POST /backup/disown`.
+    pub fn disown(
+        &mut self,
+        at: Moment,
+        request: &DisownRequest,
+    ) -> Outcome<Result<(), CallError>> {
+        self.turn(at, |core, _| {
+            Ok(frontier::disown(&mut core.state, request).map_err(Refusal::Recovery)?)
+        })
+    }
+
     /// `GET /backup/archives`.
     pub fn archives(&self) -> Vec<KnownArchive> {
         self.state.backups.archives().to_vec()
@@ -1161,7 +1191,10 @@ impl Core {
 
     /// `DELETE /backup/archives`.
     pub fn forget_archives(&mut self, at: Moment) -> Outcome<()> {
-        self.turn(at, |core, out| core.state.backups.forget_archives(out))
+        self.turn(at, |core, out| {
+            core.state.archives = Archives::default();
+            core.state.backups.forget_archives(out);
+        })
     }
 
     /// Returns the newest backup of each kind.
@@ -1205,11 +1238,12 @@ impl Core {
         })
     }
 
-    /// Returns what is to be signed for [`CallError::OtherProcess`](crate::CallError::OtherProcess).
-    pub fn refusal_notice(&self, key: &PublicKey, process: &ProcessId) -> Vec<u8> {
-        let chain = self.state.membership.chain();
-        let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
-        refusal_sign_bytes(chain_id, key, process)
+    /// Returns the chain id that notices to a process are signed with.
+    pub fn chain_id(&self) -> u64 {
+        self.state
+            .membership
+            .chain()
+            .map_or(0, |chain| chain.document.chain().id.0)
     }
 
     /// Records why nobody signs for the authority now, or that somebody does.

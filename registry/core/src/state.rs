@@ -16,9 +16,7 @@ use crate::{
         Fleet, lifecycle::Managed, maintenance::Maintenance, retention::Retention,
         scaling::Scaling, spares::Spares,
     },
-    membership::{
-        Membership, chain::Chain, conduct::Conduct, disruption::Disruption, finality::Finality,
-    },
+    membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
     mutant,
     nodes::{
         Node, Nodes, liveness,
@@ -37,6 +35,7 @@ use crate::{
         stored::Stored,
     },
     upgrade::Upgrades,
+    witnesses::{archives::Archives, certificates::Certificates},
 };
 
 /// The registry's state. Each part keeps its fields private, and persists its own changes.
@@ -59,7 +58,8 @@ pub struct State {
     /// Settings.
     pub rules: Rules,
     pub(crate) disruption: Disruption,
-    pub(crate) finality: Finality,
+    pub(crate) certificates: Certificates,
+    pub(crate) archives: Archives,
     pub(crate) progress: ChainProgress,
     pub(crate) retention: Retention,
     pub(crate) backups: Backups,
@@ -102,10 +102,8 @@ impl State {
             backups: Backups::restored(stored.backup),
             progress: ChainProgress::new(stored.genesis.is_some()),
             archive_lag: ArchiveLag::default(),
-            finality: Finality::restored(
-                stored.certified,
-                rules.backups.is_continuous && stored.genesis.is_some(),
-            ),
+            certificates: Certificates::restored(stored.certified, stored.epoch_ends),
+            archives: Archives::new(rules.backups.is_continuous && stored.genesis.is_some()),
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),
@@ -122,7 +120,7 @@ impl State {
 
     /// Returns the certificate of the highest block that is known to be final.
     pub fn certified(&self) -> Option<&CommitCertificate> {
-        self.finality.highest(self.membership.chain()?)
+        self.certificates.highest(self.membership.chain()?)
     }
 
     /// Returns the space that the settings allow for a node's data, if the registry runs the node.

@@ -30,7 +30,8 @@ const REPEAT_AFTER: Duration = Duration::from_secs(600);
 /// not sent, since so many alerts help nobody.
 pub(super) const REMEMBERED: usize = 2_048;
 /// Warnings under which the next failure or restart may halt the chain for good.
-const CRITICAL_WARNINGS: [&str; 4] = [
+const CRITICAL_WARNINGS: [&str; 5] = [
+    "conflicting_blocks",
     "cannot_heal",
     "data_lost",
     BLOCKS_DAMAGED,

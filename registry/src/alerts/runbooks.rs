@@ -22,7 +22,14 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("CrashLoop", &["exited"]),
     (
         "RegistryFenced",
-        &["cut_off", "refused", "old_store", "foreign_genesis"],
+        &[
+            "cut_off",
+            "refused",
+            "old_store",
+            "foreign_genesis",
+            "old_copy",
+            "forked",
+        ],
     ),
     ("StoreUnavailable", &["store_unavailable"]),
     ("NoStandbyRegistry", &["no_standby"]),
@@ -44,7 +51,12 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("DataLost", &["data_lost"]),
     (
         "DiskDamaged",
-        &["blocks_repaired", "blocks_damaged", "store_lost_writes"],
+        &[
+            "blocks_repaired",
+            "blocks_damaged",
+            "store_lost_writes",
+            "conflicting_blocks",
+        ],
     ),
     ("HeadInFuture", &["head_in_future"]),
     ("OrphanedData", &["orphaned_data"]),

@@ -10,8 +10,8 @@ use axolotl_common::{
     error_chain,
     registry_api::{
         ArchiveProgress, ArchiveReceipt, BLOCKS_PATH, BackupFailure, BackupSource, BackupSuccess,
-        CPU_PERCENTS, DEFAULT_CPU_PERCENT, KnownArchive, Notice, Problem, RegistryBackupRequest,
-        SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+        CPU_PERCENTS, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice, Problem,
+        RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
     },
     tokens::ca_hash_in,
 };
@@ -43,7 +43,7 @@ use super::{
     error::{ApiError, RequestFault},
     operator::in_path,
 };
-use crate::backup;
+use crate::{backup, service::ServiceError};
 
 /// Time within which a node must accept or refuse a ticket.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -412,14 +412,17 @@ pub(super) async fn progress(
     call: OperatorCall,
 ) -> Result<Json<ArchiveReceipt>, ApiError> {
     let report: ArchiveProgress = call.json()?;
-    let of_store = api.registry.archive_progressed(report).await?;
+    let receipt = api.registry.archive_progressed(report).await?;
     // Unreadable settings change the revision too, and the backup that follows names the fault.
     let settings = Arc::clone(&api.backups).settings().await.ok();
     // Key and appointment change only with a start, as the salt does.
-    let json = serde_json::to_vec(&(api.backups.salt, of_store, settings));
+    let json = serde_json::to_vec(&(api.backups.salt, receipt.revision, settings));
     let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
     let revision = Hash::sha256(&json);
-    Ok(Json(ArchiveReceipt { revision }))
+    Ok(Json(ArchiveReceipt {
+        revision,
+        ..receipt
+    }))
 }
 
 /// List the archives that have worked
@@ -458,6 +461,31 @@ pub(super) async fn forget_archives(
     api.registry
         .input(|core, at| core.forget_archives(at))
         .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Disown a later timeline in the archive
+///
+/// The archiver marks it, and the warning `old_copy` ends. Nothing is deleted.
+#[utoipa::path(
+    post, path = "/backup/disown", operation_id = "disown_timeline", tag = "operator", security(("admin" = [])),
+    request_body = DisownRequest,
+    responses(
+        (status = 204, description = "the archiver will mark it"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 409, body = Problem, description = "no archive is ahead on this timeline, or approvals are missing"),
+        (status = 422, body = Problem, description = "the body is invalid"),
+    )
+)]
+pub(super) async fn disown(
+    State(api): State<Api>,
+    call: OperatorCall,
+) -> Result<StatusCode, ApiError> {
+    let request: DisownRequest = call.json()?;
+    api.registry
+        .input(move |core, at| core.disown(at, &request))
+        .await?
+        .map_err(ServiceError::Call)?;
     Ok(StatusCode::NO_CONTENT)
 }
 

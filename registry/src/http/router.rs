@@ -71,6 +71,7 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(backups::blocks))
         .routes(routes!(backups::progress))
         .routes(routes!(backups::archives, backups::forget_archives))
+        .routes(routes!(backups::disown))
         .routes(routes!(backups::success))
         .routes(routes!(backups::failure))
         .routes(routes!(operator::shutdown))

@@ -1,8 +1,8 @@
 //! Online backups: what they need of core, store and authority key.
 
 use axolotl_common::{
-    Appointment, KeyPair, NodeId, Signature,
-    registry_api::{ArchiveProgress, SnapshotTicket},
+    Appointment, Hash, KeyPair, NodeId, Signature,
+    registry_api::{ArchiveProgress, ArchiveReceipt, SnapshotTicket},
 };
 use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
 
@@ -76,12 +76,17 @@ impl Registry {
         Ok((urls, ticket))
     }
 
-    /// `POST /backup/progress`. Returns the revision of the store.
-    pub async fn archive_progressed(&self, progress: ArchiveProgress) -> Result<u64, ServiceError> {
+    /// `POST /backup/progress`. The revision in the receipt covers the store only.
+    pub async fn archive_progressed(
+        &self,
+        progress: ArchiveProgress,
+    ) -> Result<ArchiveReceipt, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = owned.core.archive_progressed(outside.at(), progress);
             owned.settle(outside, outcome)?;
-            Ok(owned.store.revision())
+            Ok(owned
+                .core
+                .archive_receipt(Hash::sha256(&owned.store.revision().to_le_bytes())))
         })
         .await
     }

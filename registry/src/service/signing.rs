@@ -7,7 +7,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use axolotl_common::{
     ProcessId, PublicKey, Signature,
-    registry_api::{Notice, SignedDirective},
+    registry_api::{
+        Notice, RegisterResponse, SignedDirective, hold_sign_bytes, refusal_sign_bytes,
+    },
 };
 use axolotl_registry_core::CallError;
 use tokio::time::sleep;
@@ -84,27 +86,39 @@ impl Registry {
     }
 
     /// Adds the authority's signature to the refusal of a process. Without one the process is refused as well, but does not end:
-    /// it asks again.
-    pub(super) async fn with_proof<T>(
+    /// it asks again. A hold gets its signature here too.
+    pub(super) async fn with_proof(
         &self,
-        answer: Result<T, ServiceError>,
+        answer: Result<RegisterResponse, ServiceError>,
         key: PublicKey,
         process: ProcessId,
-    ) -> Result<T, ServiceError> {
+    ) -> Result<RegisterResponse, ServiceError> {
         let Some(command) = &self.0.outside.signing else {
             return answer;
         };
-        let (refusal, mut proof) = match answer {
-            Err(ServiceError::Call(CallError::OtherProcess { refusal, proof })) => (refusal, proof),
-            other => return other,
+        let sign = async |notice: fn(u64, &PublicKey, &ProcessId) -> Vec<u8>| {
+            let chain_id = self.run(|owned, _| Ok(owned.core.chain_id())).await?;
+            self.signature(command, &notice(chain_id, &key, &process))
+                .await
         };
-        let notice = self.run(move |owned, _| Ok(owned.core.refusal_notice(&key, &process)));
-        let notice = notice.await?;
-        let Some(signature) = self.signature(command, &notice).await? else {
-            return Err(CallError::from(refusal).into());
-        };
-        proof.signature = signature;
-        Err(CallError::OtherProcess { refusal, proof }.into())
+        match answer {
+            Err(ServiceError::Call(CallError::OtherProcess { refusal, mut proof })) => {
+                let Some(signature) = sign(refusal_sign_bytes).await? else {
+                    return Err(CallError::from(refusal).into());
+                };
+                proof.signature = signature;
+                Err(CallError::OtherProcess { refusal, proof }.into())
+            }
+            Ok(mut response) => {
+                if let Some(hold) = &mut response.hold
+                    && let Some(signature) = sign(hold_sign_bytes).await?
+                {
+                    hold.signature = signature;
+                }
+                Ok(response)
+            }
+            other => other,
+        }
     }
 
     /// Has each record signed that waits for it, until the registry ends.

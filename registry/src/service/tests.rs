@@ -65,6 +65,7 @@ fn request(i: u8) -> RegisterRequest {
         incarnation: 1,
         process: ProcessId([i; 16]),
         genesis_hash: None,
+        epoch: None,
         addresses: vec![format!("/dns4/node{i}/tcp/50051")],
         http_url: format!("http://node{i}:8080"),
         rpc_url: format!("http://node{i}:8545"),

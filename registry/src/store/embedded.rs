@@ -3,6 +3,7 @@
 use std::{
     fs::{File, TryLockError},
     io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -13,6 +14,7 @@ use sled::{
     transaction::{ConflictableTransactionError, TransactionError},
 };
 use strum::VariantArray;
+use tempfile::TempDir;
 
 use super::{
     StoreError,
@@ -98,6 +100,36 @@ impl Embedded {
             source,
         }
     }
+}
+
+/// Copies a store that no process has open, with its counter, into a new private data directory.
+pub(super) fn temporary_copy(dir: &Path) -> io::Result<TempDir> {
+    let log = File::open(dir.join("db"));
+    if let Ok(log) = &log {
+        log.try_lock_shared()?;
+    }
+    let mut private = tempfile::Builder::new();
+    private.permissions(PermissionsExt::from_mode(0o700));
+    // The registry's image has no /tmp.
+    let copy = private
+        .tempdir()
+        .or_else(|error| private.tempdir_in(dir.parent().ok_or(error)?))?;
+    let store = super::directory(copy.path());
+    copy_tree(dir, &store)?;
+    if super::counter_file(dir).exists() {
+        copy_tree(&super::counter_file(dir), &super::counter_file(&store))?;
+    }
+    Ok(copy)
+}
+
+fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return io::copy(&mut File::open(from)?, &mut File::create(to)?).map(drop);
+    }
+    std::fs::create_dir(to)?;
+    from.read_dir()?.try_for_each(|entry| {
+        entry.and_then(|entry| copy_tree(&entry.path(), &to.join(entry.file_name())))
+    })
 }
 
 /// The log, whose lock is awaited on drop, so that a database can be opened right after it was closed.

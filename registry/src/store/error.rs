@@ -123,7 +123,7 @@ impl StoreError {
 
 /// Whether another process has the database. sled does not expose the kind of an error about its lock.
 fn is_locked(error: &sled::Error) -> bool {
-    matches!(error, sled::Error::Io(error) if error.to_string().contains("could not acquire lock"))
+    matches!(error, sled::Error::Io(error) if error.kind() == std::io::ErrorKind::WouldBlock || error.to_string().contains("could not acquire lock"))
 }
 
 /// Returns what a person might do about a fault of the database.

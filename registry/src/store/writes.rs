@@ -7,7 +7,7 @@ use axolotl_registry_core::{
 };
 
 use super::{
-    LEDGER, Store, StoreError,
+    EPOCH_END, LEDGER, Store, StoreError,
     backend::{Batch, Table},
     decode,
 };
@@ -60,6 +60,9 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         Write::Target(target) => batch.put_meta("target", target),
         Write::Observers(requested) => batch.put_meta("observers", requested),
         Write::Endorsements(all) => batch.put_meta("endorsements", all),
+        Write::EpochEnd(end) => {
+            batch.put_meta(&format!("{EPOCH_END}{}", end.certificate.epoch), end);
+        }
         Write::Certified(highest) => batch.put_meta("certified", highest),
         Write::Backup(backup) => batch.put_meta("backup", backup),
         Write::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
@@ -125,7 +128,7 @@ pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
         })
     };
     match write {
-        Write::Backup(_) | Write::Certified(_) => false,
+        Write::Backup(_) | Write::Certified(_) | Write::EpochEnd(_) => false,
         Write::Nodes(records) => records.iter().any(is_news),
         _ => true,
     }

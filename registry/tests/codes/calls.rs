@@ -182,6 +182,7 @@ pub(crate) fn refused_decisions() -> Vec<Notice> {
         Refused::NotApproved { epoch: Epoch(1) },
         Refused::NobodyReached { n },
         Refused::NotRefused,
+        Refused::NoLaterTimeline { timeline: Epoch(4) },
         Refused::TooFewAnswer {
             have: 2,
             n,

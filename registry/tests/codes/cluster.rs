@@ -68,6 +68,15 @@ pub(crate) fn crashes() -> Vec<Notice> {
 
 pub(crate) fn fences() -> Vec<Notice> {
     notices([
+        Fence::OldCopy {
+            epoch: Epoch(4),
+            timeline: None,
+        },
+        Fence::OldCopy {
+            epoch: Epoch(4),
+            timeline: Some(Epoch(4)),
+        },
+        Fence::Forked { height: Height(25) },
         Fence::OrphanedData {
             nodes: vec![node(5), node(6)],
         },
@@ -256,6 +265,9 @@ pub(crate) fn needs() -> Vec<Notice> {
 
 pub(crate) fn warnings() -> Vec<Notice> {
     notices([
+        Warning::ConflictingBlocks {
+            nodes: vec![node(1), node(2)],
+        },
         Warning::CannotHeal {
             fault: Notice::new("no_image", "there is no image axolotl-node"),
         },

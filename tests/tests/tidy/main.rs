@@ -89,7 +89,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 21] = [
+const NODE_MODULES: [(&str, &[&str]); 22] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
@@ -114,6 +114,7 @@ const NODE_MODULES: [(&str, &[&str]); 21] = [
     ("prune", &["config", "history", "node"]),
     ("release", &[]),
     ("resources", &["metrics"]),
+    ("repair", &[]),
     ("scrub", &["ticks"]),
     ("tasks", &[]),
     ("ticks", &[]),
@@ -437,7 +438,9 @@ fn layers_of_the_registry_core_import_downwards() {
         "samples",
         "incidents",
         "progress",
+        "witnesses",
         "state",
+        "frontier",
         "planner",
         "readiness",
         "observe",

@@ -16,19 +16,19 @@ use axolotl_chain::{
     Holdings, Position, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError, Timeline,
     Timelines, verify_history,
 };
-use axolotl_common::{
-    CommitCertificate, Epoch, Hash, Height, Origin, crypto::random_bytes, registry_api::ArchiveEnd,
-};
+use axolotl_common::{BlockProof, Hash, Height, Origin, crypto::random_bytes};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
     ArchiveError, Base, Catalog, Expired, Route, Segment, Store, TimelineId,
     catalog::{BASES, BLOCKS},
+    compare,
     key::{KEY, Key, check_new_password, is_damaged_copy},
     store::{Download, relay},
 };
 
 const GENESIS: &str = "genesis.age";
+const DISOWNED: &str = "disowned";
 const REGISTRY: &str = "registry";
 const MAX_KEY_BYTES: u64 = 4 << 10;
 /// Backups of the registry that each timeline keeps.
@@ -47,6 +47,8 @@ pub struct Branch {
     pub end: Height,
     /// Its highest block in an object that can be read.
     pub newest: Option<Position>,
+    /// Whether the operator has given it up, so that a restore does not choose it.
+    pub is_disowned: bool,
 }
 
 /// An archive whose key is unlocked. Every call may fail with an [`ArchiveError`].
@@ -58,6 +60,8 @@ pub struct Archive {
     /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention does not count them.
     damaged_bases: Mutex<BTreeSet<String>>,
     has_refused_write: AtomicBool,
+    /// Set from the discovery of a fork until a node agrees with the archive again.
+    fork: Mutex<Option<BlockProof>>,
 }
 
 fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
@@ -108,6 +112,7 @@ impl Archive {
             locked_key,
             damaged_bases: Mutex::default(),
             has_refused_write: false.into(),
+            fork: Mutex::default(),
         })
     }
 
@@ -303,10 +308,12 @@ impl Archive {
 
     /// Returns the newest backup of the registry. An older one does not stand in for it, since it may lack a token.
     pub fn registry(&self) -> Result<Vec<u8>, ArchiveError> {
-        let newest = self.registries()?.into_values().next_back();
-        let name = newest.ok_or_else(|| ArchiveError::Missing {
-            name: format!("{REGISTRY}/"),
-        })?;
+        let name = self
+            .newest_registry()?
+            .map(|(_, name)| name)
+            .ok_or_else(|| ArchiveError::Missing {
+                name: format!("{REGISTRY}/"),
+            })?;
         self.read_all(self.store.download(&name)?)
     }
 
@@ -341,6 +348,15 @@ impl Archive {
             taken,
             holdings,
         };
+        // Retention would let a base of another branch displace the true ones.
+        let known_fork = self
+            .fork()
+            .as_ref()
+            .map(|proof| ArchiveError::Forked(proof.height()));
+        if let Some(error) = known_fork.or_else(|| compare(self, &base.holdings.position).err()) {
+            let _ = self.store.delete(vec![name]);
+            return Err(error);
+        }
         self.put_manifest(&base)?;
         Ok(Ok((base, contents)))
     }
@@ -437,7 +453,10 @@ impl Archive {
     }
 
     /// Streams the segments whose names sort after `after`: by timeline, and then by their last block.
-    fn segments(&self, after: Option<&str>) -> impl Iterator<Item = Result<Segment, ArchiveError>> {
+    pub(crate) fn segments(
+        &self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = Result<Segment, ArchiveError>> {
         let names = self.store.list(BLOCKS, after);
         names.filter_map(|name| name.map(|name| Segment::parse(&name)).transpose())
     }
@@ -487,74 +506,60 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// Returns the certificate that best exposes an old copy of a chain in this epoch: the last that its validators signed, or else
-    /// the first of their successors. Unless the chain is such a copy, the work does not grow with it.
-    pub fn end(&self, epoch: Epoch) -> Result<ArchiveEnd, ArchiveError> {
-        let bases = self.bases(&mut Vec::new())?.bases;
-        let bases = bases.iter().filter(|base| base.timeline().epoch <= epoch);
-        let Some(base) = bases.max_by_key(|base| (base.timeline(), base.height())) else {
-            return Ok(ArchiveEnd::default());
-        };
-        let position = &base.holdings.position;
-        let catalog = match position.epoch > epoch {
-            true => self.catalog(&mut Vec::new())?,
-            false => self.recent(&position.timelines)?,
-        };
-        let mut segments = catalog.segments;
-        let timelines = segments.iter().map(|segment| segment.timeline.epoch);
-        let timeline = timelines
-            .filter(|timeline| *timeline <= epoch)
-            .max()
-            .unwrap_or_default();
-        segments.retain(|segment| segment.timeline.epoch == timeline);
-        segments.sort_by_key(|segment| segment.last);
-        // A binary search that looks at the end first.
-        let (mut own, mut later, mut place) = (None, None, segments.len().saturating_sub(1));
-        while let Some(segment) = segments.get(place) {
-            let (ours, theirs): (Vec<_>, Vec<_>) = self
-                .certificates(segment)?
-                .into_iter()
-                .partition(|one| one.epoch <= epoch);
-            if let Some(last) = ours.into_iter().next_back() {
-                own = Some(last);
-                segments.drain(..=place);
-            } else if let Some(first) = theirs.into_iter().next() {
-                later = Some(first);
-                segments.truncate(place);
-            } else {
-                segments.remove(place);
-            }
-            place = segments.len() / 2;
-        }
-        Ok(ArchiveEnd {
-            timeline,
-            certificate: own.or(later),
-        })
-    }
-
-    /// Returns the certificates in a segment; none if it is damaged.
-    fn certificates(&self, segment: &Segment) -> Result<Vec<CommitCertificate>, ArchiveError> {
-        match self
-            .store
-            .download(&segment.name())
-            .and_then(|download| self.read_segment(download))
-        {
-            Err(error) if error.lost_object().is_some() => Ok(Vec::new()),
-            read => Ok(read?
-                .1
-                .iter()
-                .filter_map(|block| block.proof.certificate().cloned())
-                .collect()),
-        }
-    }
-
-    /// Returns the latest timeline that has a backup of the registry.
+    /// Returns the latest timeline that has a backup of the registry, and is not disowned.
     pub fn latest_timeline(&self) -> Result<Option<TimelineId>, ArchiveError> {
-        Ok(self
+        Ok(self.newest_registry()?.map(|(timeline, _)| timeline))
+    }
+
+    fn newest_registry(&self) -> Result<Option<(TimelineId, String)>, ArchiveError> {
+        let newest: BTreeMap<_, _> = self
             .registries()?
-            .into_keys()
-            .next_back()
-            .map(|(timeline, _)| timeline))
+            .into_iter()
+            .map(|((timeline, _), name)| (timeline, name))
+            .collect();
+        for (timeline, name) in newest.into_iter().rev() {
+            if !self.is_disowned(timeline)? {
+                return Ok(Some((timeline, name)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Marks a timeline as given up. Its objects stay.
+    pub(crate) fn disown(&self, timeline: TimelineId) -> Result<(), ArchiveError> {
+        let name = format!("{DISOWNED}/{timeline}.age");
+        self.write_all(&name, name.as_bytes())
+    }
+
+    pub(crate) fn is_disowned(&self, timeline: TimelineId) -> Result<bool, ArchiveError> {
+        if timeline == Timeline::ORIGINAL.into() {
+            return Ok(false);
+        }
+        let name = format!("{DISOWNED}/{timeline}.age");
+        let mark = unless_lost(
+            self.store
+                .download(&name)
+                .and_then(|download| self.read_all(download)),
+        )?;
+        // A copy of another mark decrypts too.
+        Ok(mark.is_some_and(|mark| mark == name.as_bytes()))
+    }
+
+    /// Returns the proof of an archived block for which a node has shown another.
+    pub(crate) fn fork(&self) -> MutexGuard<'_, Option<BlockProof>> {
+        self.fork.lock().expect("no holder panics")
+    }
+
+    /// Reads a segment; `None` if it is missing or damaged.
+    pub(crate) fn intact_segment(
+        &self,
+        segment: &Segment,
+    ) -> Result<Option<(Position, Vec<ServedBlock>)>, ArchiveError> {
+        unless_lost(
+            self.store
+                .download(&segment.name())
+                .and_then(|download| self.read_segment(download)),
+        )
     }
 
     /// Returns the timelines of a catalog, the latest last. Segments that it finds damaged move to `lost`.
@@ -568,6 +573,7 @@ impl Archive {
                 id,
                 end,
                 newest: self.newest(catalog, id, lost)?,
+                is_disowned: self.is_disowned(id)?,
             })
         };
         let branches = catalog.ends().into_iter().map(branch).collect();
@@ -684,6 +690,13 @@ impl Archive {
                 .delete(batch.iter().map(Segment::name).collect())?;
             Ok(batch.len() == BATCH)
         })
+    }
+}
+
+fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+    match read {
+        Err(error) if error.lost_object().is_some() => Ok(None),
+        read => read.map(Some),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use axolotl_common::Hash;
+use axolotl_common::{Hash, Height};
 use axolotl_storage::files::FileError;
 
 use crate::{CredentialsError, SpaceError, key::KEY};
@@ -83,6 +83,14 @@ pub enum ArchiveError {
         /// How that showed.
         cause: String,
     },
+    /// It holds another block than the node.
+    #[error(
+        "the node's block {0} differs from the archived one, so the chain has forked; keep this archive and all disks"
+    )]
+    Forked(Height),
+    /// It holds blocks that the node lacks.
+    #[error("the archive has later blocks than the node, which lags or is an old copy")]
+    Ahead,
     /// A base has run out of parts. The next one in this store has larger parts.
     #[error("the base snapshot is too large for the part size of its upload")]
     PartsTooSmall,
@@ -157,6 +165,9 @@ impl ArchiveError {
 
     /// Whether it may pass without a person.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Full { .. } | Self::Storage { .. })
+        matches!(
+            self,
+            Self::Full { .. } | Self::Storage { .. } | Self::Forked(_) | Self::Ahead
+        )
     }
 }

@@ -8,6 +8,7 @@
 //! | `bases/ID.json.age` | its [`Base`], written last |
 //! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
+//! | `disowned/TIMELINE.age` | its own name: the operator has given this timeline up |
 //!
 //! Each but the key is an LZ4 frame in an age file. Objects appear whole, and a name always has the same meaning, so writers need no lock.
 //! All calls block, and need a multi-threaded tokio runtime.
@@ -16,6 +17,7 @@ mod archive;
 mod catalog;
 mod credentials;
 mod error;
+mod frontier;
 mod key;
 mod retention;
 mod scrub;
@@ -28,6 +30,7 @@ pub use archive::{Archive, Branch};
 pub use catalog::{Base, Catalog, Route, Segment, TimelineId};
 pub use credentials::{Credentials, CredentialsError};
 pub use error::ArchiveError;
+pub use frontier::{FrontierWatch, compare};
 pub use retention::Expired;
 pub use scrub::{Damage, Finding, Hole, Scrub};
 pub use space::{SpaceError, check_space};

@@ -6,7 +6,7 @@ use axolotl_chain::{FollowFault, History, Position, RawBlock, ServedBlock, Timel
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Hole, Route, Segment};
+use crate::{Archive, ArchiveError, Hole, Route, Segment, compare, frontier::compare_blocks};
 
 /// A segment is stored when it has so many bytes, however young it is.
 const SEGMENT_BYTES: usize = 4 << 20;
@@ -26,11 +26,6 @@ pub enum WriteError {
     /// The block needs a writer for its own timeline.
     #[error("it is on another timeline")]
     OtherTimeline,
-    /// Two final blocks have one height and timeline.
-    #[error(
-        "its block {0} differs from the archived one, so the chain was started from old copies of its disks; keep this archive, and name a new one"
-    )]
-    Diverges(Height),
 }
 
 /// Continues a route. It outlasts a stream, so a change of the source needs no listing.
@@ -47,6 +42,8 @@ pub struct SegmentWriter {
     pending_bytes: usize,
     /// The damaged segment that it writes again, under the same name.
     replaces: Option<Segment>,
+    /// Whether its last segment was the last of the archive.
+    was_last: bool,
 }
 
 impl SegmentWriter {
@@ -91,6 +88,7 @@ impl SegmentWriter {
             pending: Vec::new(),
             pending_bytes: 0,
             replaces: None,
+            was_last: false,
         }
     }
 
@@ -124,7 +122,7 @@ impl SegmentWriter {
             let begins_timeline = self.line.at(height) != self.line.at(end);
             match self.replaces {
                 Some(segment) if segment.last == height && segment.hash != position.hash => {
-                    return Err(WriteError::Diverges(height));
+                    return Err(self.forked(&position));
                 }
                 None if begins_timeline || self.pending_bytes >= SEGMENT_BYTES => {
                     self.flush()?;
@@ -134,20 +132,45 @@ impl SegmentWriter {
             self.pending_bytes += block.size();
             self.pending.push(block.into());
         } else if hash.is_some_and(|hash| hash != position.hash) {
-            return Err(WriteError::Diverges(height));
+            return Err(self.forked(&position));
         }
         self.end = (height, Some(position.hash));
         self.position = Some(position);
         Ok(())
     }
 
+    /// Returns the error for a block that differs from the one in an object's name or manifest.
+    fn forked(&self, position: &Position) -> WriteError {
+        compare(&self.archive, position)
+            .err()
+            .unwrap_or(ArchiveError::Forked(position.height))
+            .into()
+    }
+
     /// Stores the pending blocks. Returns where the archive ends, once a stream has come that far.
     ///
     /// # Errors
-    /// When the storage fails. The blocks stay pending.
+    /// When the storage fails, or another writer has stored other blocks. The blocks stay pending.
     pub fn flush(&mut self) -> Result<Option<&Position>, ArchiveError> {
         if let Some(position) = self.position.as_ref().filter(|_| !self.pending.is_empty()) {
+            // A machine that is reverted with its memory resumes right here, with no start and no timeout to notice that by.
+            let hashes =
+                Vec::from_iter(self.pending.iter().filter_map(|block| block.proof.block()));
+            let later = compare_blocks(
+                &self.archive,
+                position.timelines.current().into(),
+                self.pending[0].proof.height(),
+                &hashes,
+            )?;
+            // Retention has deleted the blocks that these could be compared with.
+            if self.was_last && later.is_some_and(|segment| segment.first > position.height) {
+                return Err(ArchiveError::Ahead);
+            }
             self.archive.put_segment(position, &self.pending)?;
+            self.was_last = later.is_none();
+            if self.was_last {
+                *self.archive.fork() = None;
+            }
             (self.pending, self.pending_bytes) = (Vec::new(), 0);
         }
         Ok(self.position.as_ref())

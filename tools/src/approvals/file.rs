@@ -3,6 +3,7 @@
 use std::{fs, io::ErrorKind, path::Path};
 
 use anyhow::{Context, ensure};
+use axolotl_common::Approval;
 use axolotl_service::user_file;
 
 use crate::files::replace;
@@ -26,6 +27,13 @@ pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
     }
+}
+
+/// Reads the file of `--approvals`, if one is given.
+pub(crate) fn read_approvals(path: Option<&Path>) -> anyhow::Result<Vec<Approval>> {
+    path.map_or(Ok(Vec::new()), |path| {
+        read_decision(path)?.with_context(|| format!("{} does not exist", path.display()))
+    })
 }
 
 /// Writes a decision. After a failure or a crash, the file has either its old content or the new.

@@ -9,8 +9,8 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Base, SegmentWriter, WriteError};
-use axolotl_chain::{Frame, History, Timelines};
+use axolotl_archive::{ArchiveError, Base, SegmentWriter, WriteError, compare};
+use axolotl_chain::{Frame, History, Position, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Hash, Height, NodeId, error_chain,
@@ -29,12 +29,13 @@ use super::{Job, RETRY_INTERVAL, repair, scrub, session::Session, single::detach
 pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
 /// For this long after its start, only faults of the archive are reported: the nodes may be starting too.
 const STARTUP: Duration = Duration::from_secs(8);
-/// Interval at which the archive is checked for its key, genesis and newest base, and for a later timeline.
+/// Interval at which the archive is checked for its key, genesis and newest base, and for blocks of other writers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The segments are listed again, which finds gaps, after this long for each of them, and at least hourly.
 const LIST_PAUSE_PER_SEGMENT: Duration = Duration::from_millis(100);
 const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
 const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
+const LATER_TIMELINE: &str = "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites";
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
@@ -93,8 +94,6 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
 struct Tail {
     session: Option<Arc<Session>>,
     writer: Option<SegmentWriter>,
-    /// Whether the registry knows how far the archive reaches.
-    is_end_reported: bool,
     /// When this session last needed a base in order to continue.
     last_base: Option<Instant>,
     /// Attempts since the last progress, which picks the next node.
@@ -115,7 +114,7 @@ impl Tail {
         }
         let session = Arc::new(session);
         (self.session, self.opened) = (Some(Arc::clone(&session)), Some(Arc::clone(&session)));
-        self.is_end_reported = false;
+
         session
     }
 }
@@ -151,13 +150,23 @@ impl Archiver {
                 sleep(MAX_BACKOFF).await;
                 continue;
             }
+            if matches!(
+                of_archive,
+                Some(ArchiveError::Forked(_) | ArchiveError::Ahead)
+            ) {
+                // Without a footing no thread writes, so the archive gets no base or registry backup of an old copy either.
+                tail.writer = None;
+                self.state.send_modify(|state| state.footing = None);
+            }
             if of_archive.is_some_and(|error| !error.is_transient()) {
                 // The credentials may have been renewed, or the archive replaced.
                 (tail.session, tail.writer, tail.last_base) = (None, None, None);
                 self.state.send_modify(|state| state.footing = None);
             }
             let failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
-            if of_archive.is_some() || started.elapsed() > STARTUP {
+            if of_archive.is_some_and(|error| !matches!(error, ArchiveError::Ahead))
+                || started.elapsed() > STARTUP
+            {
                 self.state
                     .send_modify(|state| (state.failure, state.is_lost) = (Some(failure), is_lost));
             }
@@ -172,12 +181,12 @@ impl Archiver {
             Some(session) => Arc::clone(session),
             None => tail.open(self.job.session().await?),
         };
-        if !tail.is_end_reported {
-            session
-                .report_end()
-                .await
-                .inspect_err(|_| tail.session = None)?;
-            tail.is_end_reported = true;
+        let is_old = session.report_end(self.known(&session)).await;
+        if is_old.inspect_err(|_| (tail.session, tail.writer) = (None, None))? {
+            self.state.send_modify(|state| state.footing = None);
+            bail!(
+                "the archive has a later epoch or a later timeline than this site, so nothing is archived"
+            );
         }
         // The registry may be back with another address or token.
         let mut nodes = source::nodes(&session.registry, &session.options)
@@ -235,11 +244,24 @@ impl Archiver {
         oldest: Height,
         last_base: &mut Option<Instant>,
     ) -> anyhow::Result<SegmentWriter> {
-        let mut line = timelines(session, node)
+        let head = head_of(session, node)
             .await
             .with_context(|| format!("while reading from {node}"))?;
+        let mut line = head.timelines.clone();
+        compare(&session.archive, &head)?;
+        ensure!(
+            session.watch().timeline() <= Some(line.current().into()),
+            LATER_TIMELINE
+        );
         let mut catalog = session.archive.recent(&line)?;
-        if catalog.resume(&line, oldest).is_none() {
+        let archived = catalog.resume(&line, oldest);
+        ensure!(
+            archived
+                .as_ref()
+                .is_none_or(|route| route.end() <= head.height),
+            ArchiveError::Ahead
+        );
+        if archived.is_none() {
             if last_base.is_some_and(|time| time.elapsed() <= RETRY_INTERVAL) {
                 ensure!(
                     !catalog.bases_of(&line).is_empty(),
@@ -312,8 +334,12 @@ impl Archiver {
                     .clone()
                     .context("the archive has lost segments, which are copied again")?;
                 session.archive.check_foundation(&footing.base)?;
+                if session.report_end(self.known(session)).await? {
+                    return Err(ArchiveError::Ahead.into());
+                }
             }
             if let Some(end) = writer.flush()? {
+                session.watch().note(end);
                 let archived = ArchivedBlock {
                     height: end.height,
                     timestamp: end.timestamp,
@@ -491,11 +517,7 @@ impl Archiver {
                 ..Default::default()
             };
             if let Some(Footing { session, .. }) = &footing {
-                progress.archive = Some(KnownArchive {
-                    place: self.job.place(),
-                    key: session.archive.fingerprint(),
-                    supervised: self.job.args.supervised,
-                });
+                progress.archive = Some(self.known(session));
                 session
                     .findings
                     .amend(&mut progress, &self.job.url.to_string());
@@ -544,6 +566,14 @@ impl Archiver {
         }
     }
 
+    fn known(&self, session: &Session) -> KnownArchive {
+        KnownArchive {
+            place: self.job.place(),
+            key: session.archive.fingerprint(),
+            supervised: self.job.args.supervised,
+        }
+    }
+
     fn announce(&self, event: &str, height: Height, text: &str) {
         match self.job.args.output.json {
             // The backup goes on when nobody reads the output any more.
@@ -588,7 +618,7 @@ struct Saved {
     checked: Instant,
 }
 
-/// Stores the registry's backup if it has changed, and checks that a restore would choose this chain's timeline.
+/// Stores the registry's backup if it has changed, or is gone.
 async fn keep_registry(
     footing: Footing,
     revision: Hash,
@@ -609,10 +639,6 @@ async fn keep_registry(
         return Ok(());
     }
     let latest = session.archive.latest_timeline()?;
-    ensure!(
-        latest <= Some(timeline.into()),
-        "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites"
-    );
     if known.is_none() || latest < Some(timeline.into()) {
         session.save_registry(timeline).await?;
     }
@@ -624,8 +650,8 @@ async fn keep_registry(
     Ok(())
 }
 
-/// Returns the timelines up to a node's head.
-async fn timelines(session: &Session, node: &NodeId) -> anyhow::Result<Timelines> {
+/// Returns the position of a node's head.
+async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<Position> {
     let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
     let (mut stream, mut history) = (transfer.reader(100), History::new(session.spec.clone()));
     loop {
@@ -634,7 +660,7 @@ async fn timelines(session: &Session, node: &NodeId) -> anyhow::Result<Timelines
             history.follow(&block.into())?;
         }
         if frame.is_at_head {
-            return Ok(history.timelines().clone());
+            return Ok(history.position());
         }
     }
 }

@@ -95,6 +95,8 @@ struct Shown {
     last_block: Height,
     last_block_time: Option<String>,
     bases: usize,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    disowned: bool,
 }
 
 impl Shown {
@@ -111,6 +113,7 @@ impl Shown {
                 .map(|range| range.into_inner())
                 .collect(),
             last_block: branch.end,
+            disowned: branch.is_disowned,
             last_block_time: last.map(|last| block_time(last.timestamp)),
             bases: listed
                 .catalog
@@ -128,7 +131,11 @@ impl Shown {
             .map(|(first, last)| format!("{first} to {last}"))
             .collect();
         [
-            self.timeline.to_string(),
+            format!(
+                "{}{}",
+                self.timeline,
+                if self.disowned { " (disowned)" } else { "" }
+            ),
             if ranges.is_empty() {
                 "none".to_owned()
             } else {

@@ -1,14 +1,20 @@
 //! Copies the whole parts of a running chain into its archive: genesis, registry and bases.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 use anyhow::{Context, ensure};
-use axolotl_archive::{Archive, ArchiveError, Base, Scrub, Store};
+use axolotl_archive::{Archive, ArchiveError, Base, FrontierWatch, Scrub, Store};
 use axolotl_chain::{SnapshotContents, Timeline, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Hash, Height, NodeId,
-    registry_api::{ArchiveProgress, BackupSummary, MembershipResponse},
+    registry_api::{
+        ArchiveProgress, ArchiveReceipt, BackupSummary, KnownArchive, MembershipResponse,
+        StatusResponse,
+    },
     registry_backup,
 };
 use axolotl_ledger::ChainSpec;
@@ -32,6 +38,7 @@ pub(super) struct Session {
     pub(super) options: TakeArgs,
     pub(super) findings: Arc<Findings>,
     password: Password,
+    watch: Mutex<FrontierWatch>,
 }
 
 /// A base that was just stored.
@@ -60,8 +67,10 @@ impl Session {
             known.is_none_or(|key| key == archive.fingerprint()),
             ArchiveError::Replaced
         );
+        let archive = Arc::new(archive);
         let session = Self {
-            archive: archive.into(),
+            watch: FrontierWatch::new(Arc::clone(&archive)).into(),
+            archive,
             spec,
             registry,
             options,
@@ -103,18 +112,33 @@ impl Session {
         Ok(transfer)
     }
 
-    /// Reports how far the archive reaches. If the whole site is an old copy, this is the only evidence against it.
-    pub(super) async fn report_end(&self) -> anyhow::Result<()> {
-        let chain: MembershipResponse = self.registry.read("/membership").await?;
-        let found = Some(self.archive.end(chain.epoch.unwrap_or_default())?);
-        let progress = ArchiveProgress {
-            found,
-            ..Default::default()
-        };
-        self.registry
-            .whole(self.registry.post("/backup/progress", &progress).await?)
-            .await?;
-        Ok(())
+    pub(super) fn watch(&self) -> MutexGuard<'_, FrontierWatch> {
+        self.watch.lock().expect("no holder panics")
+    }
+
+    /// Reports how far the archive reaches, and returns whether that shows the site to be an old copy.
+    pub(super) async fn report_end(&self, archive: KnownArchive) -> anyhow::Result<bool> {
+        let status: StatusResponse = self.registry.status().await?;
+        ensure!(
+            status.genesis_hash == Some(self.archive.genesis()),
+            "the registry now runs another chain"
+        );
+        loop {
+            let found = Some(self.watch().look(status.epoch)?);
+            let progress = ArchiveProgress {
+                found,
+                archive: Some(archive),
+                ..Default::default()
+            };
+            let response = self.registry.post("/backup/progress", &progress).await?;
+            let receipt: ArchiveReceipt = self.registry.whole(response).await?.json()?;
+            match receipt.disown {
+                Some(timeline) if self.watch().disown(timeline)? => {
+                    output::note(&format!("Timeline {timeline} is marked as disowned"));
+                }
+                _ => return Ok(receipt.old_copy),
+            }
+        }
     }
 
     /// Stores the registry's backup; returns whether it has the authority key.

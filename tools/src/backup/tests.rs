@@ -395,7 +395,12 @@ fn the_pause_between_listings_grows_with_the_archive() {
 #[tokio::test]
 async fn a_block_is_reported_only_after_the_registry_is_saved() {
     let (site, revision) = (Site::new().await, Hash([7; 32]));
-    let receipt = serde_json::to_vec(&ArchiveReceipt { revision }).unwrap();
+    let receipt = serde_json::to_vec(&ArchiveReceipt {
+        revision,
+        old_copy: false,
+        disown: None,
+    })
+    .unwrap();
     site.reply("/backup/progress", whole(receipt));
     for (is_saved, calls) in [(false, 1), (true, 2)] {
         site.asked.lock().unwrap().clear();

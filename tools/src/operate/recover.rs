@@ -2,14 +2,14 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use axolotl_common::registry_api::{RecoverRequest, StatusResponse};
 use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
 
 use super::{Operation, Progress, VerbArgs, decide};
-use crate::approvals::read_decision;
+use crate::approvals::read_approvals;
 
 /// Arguments of `axolotl recover`.
 #[derive(Args, Clone, Debug)]
@@ -29,12 +29,7 @@ pub struct RecoverArgs {
 /// # Errors
 /// When no recovery waits for this decision, it is not confirmed, or the registry refuses it.
 pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let approvals = match &args.approvals {
-        Some(file) => {
-            read_decision(file)?.with_context(|| format!("{} does not exist", file.display()))?
-        }
-        None => Vec::new(),
-    };
+    let approvals = read_approvals(args.approvals.as_deref())?;
     let operation = Operation::new(&args.operator, sources)?;
     let status = operation.registry.status().await?;
     let Some(recovery) = status.recovery else {

@@ -67,8 +67,8 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         "{}: no registry found; specify its directory with --data-dir",
         data_dir.display()
     );
-    let store = match (!is_replica).then(|| Store::open(&directory)) {
-        Some(Ok(store)) => store.copy()?,
+    let store = match (!is_replica).then(|| Store::inspect(&directory, Store::copy)) {
+        Some(Ok(copy)) => copy,
         Some(Err(error)) if !error.is_in_use() => return Err(error.into()),
         _ => args.operator.connect(sources)?.read("/backup").await?,
     };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_archive::{ArchiveError, Branch, Route};
+use axolotl_archive::{ArchiveError, Branch, Route, compare};
 use axolotl_chain::{Chain, Holdings, Position, Timelines, verify_history};
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{Epoch, Height, KeyPair, registry_backup};
@@ -217,8 +217,20 @@ impl Backup {
                     id: position.timelines.current().into(),
                     end: position.height,
                     newest: Some(position.clone()),
+                    is_disowned: false,
                 }]
             }
+        }
+    }
+
+    /// Whether it is an archive with another block at a copy's last height.
+    pub(super) fn contradicts(&self, copy: &Position) -> anyhow::Result<bool> {
+        let Blocks::Archive(listed) = &self.blocks else {
+            return Ok(false);
+        };
+        match compare(&listed.archive, copy) {
+            Err(ArchiveError::Forked(_)) => Ok(true),
+            compared => Ok(compared.map(|()| false)?),
         }
     }
 

@@ -43,6 +43,9 @@ pub(super) struct Report {
     certified: Option<Height>,
 }
 
+/// Kind of a disk that is on another branch than the archive.
+const FORKED: &str = "forked";
+
 #[derive(Serialize)]
 struct Found {
     source: String,
@@ -84,6 +87,11 @@ impl Report {
                 end: disk.position().into(),
             });
         }
+        found.extend(survey.forked.iter().map(|disk| Found {
+            source: disk.name.clone(),
+            kind: FORKED,
+            end: disk.position().into(),
+        }));
         if let Some(backup) = &survey.backup {
             let ends = backup
                 .branches()
@@ -175,6 +183,10 @@ impl Report {
                 .saturating_sub(self.timestamp),
         );
         let loss = match self.certified.filter(|height| *height > self.end.height) {
+            _ if self.found.iter().any(|one| one.kind == FORKED) => {
+                "the branch of the forked disks and every later block, with their transactions"
+                    .to_owned()
+            }
             _ if !self.procedure.may_lose_blocks() => "nothing".to_owned(),
             Some(height) => format!(
                 "every later block, with its transactions; the chain had reached block {height}"

@@ -18,8 +18,9 @@ use super::{Restore, settings};
 use crate::{
     backup::single::{CHAIN, GENESIS, REGISTRY},
     snapshot::{
-        genesis_of, open_stopped,
+        genesis_of,
         restart::{check_authority, read_json},
+        stopped::StoppedNode,
     },
     up::{
         new_site::{NewSite, Signer, node_password, probe_authority_command, read_authority_key},
@@ -48,6 +49,7 @@ pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
     let voting = survey
         .disks
         .iter()
+        .chain(&survey.forked)
         .find(|disk| disk.state.is_running && disk.has_seat_at(disk.position()));
     if let Some(disk) = voting {
         anyhow::bail!(
@@ -179,9 +181,9 @@ impl Inputs {
         let opened = self
             .disk
             .as_deref()
-            .map(|path| open_stopped(path, &node_password(&restore.up)))
+            .map(|path| StoppedNode::open(path, &node_password(&restore.up)))
             .transpose()?;
-        let disk = opened.as_ref().map(|(_, chain)| chain);
+        let disk = opened.as_ref().map(|node| &node.chain);
         let chain = match restore
             .survey
             .backup

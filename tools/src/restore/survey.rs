@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use axolotl_archive::Branch;
 use axolotl_chain::Position;
 use axolotl_client::output;
-use axolotl_common::{CommitCertificate, Epoch, Height, Origin, error_chain};
+use axolotl_common::{CommitCertificate, Epoch, Frontier, Gap, Height, Origin, error_chain};
 use axolotl_registry::store::{self, Store, StoreCopy};
 use axolotl_registry_core::stored::Stored;
 use axolotl_settings::{Role, Sources};
@@ -26,6 +27,8 @@ use crate::{
 pub(super) struct Survey {
     pub(super) backup: Option<Backup>,
     pub(super) disks: Vec<Disk>,
+    /// Disks on another branch than the archive. No plan uses them.
+    pub(super) forked: Vec<Disk>,
     /// Disks of the site that cannot be read, each with the cause.
     pub(super) unreadable: Vec<String>,
     /// Data directory of the site's registry, if that knows a chain.
@@ -74,7 +77,7 @@ impl Survey {
                 Some(stored)
             }
             (Some(directory), None) => {
-                let read = Store::open(&store::directory(directory)).and_then(|store| store.load());
+                let read = Store::inspect(&store::directory(directory), Store::load);
                 Some(read.context(
                     "the site's registry cannot be read; if it is damaged, move its directory away",
                 )?)
@@ -120,6 +123,7 @@ impl Survey {
             suspects_liars: trust
                 .is_some_and(|trust| trust.trim().eq_ignore_ascii_case("byzantine")),
             backup,
+            forked: Vec::new(),
             disks,
             unreadable,
             registry: registry.filter(|_| own.is_some()),
@@ -188,11 +192,13 @@ impl Survey {
 
     /// Chooses the procedure, and verifies the part of the backup that it needs.
     pub(super) fn plan(&mut self, args: &RestoreArgs) -> anyhow::Result<Plan> {
-        let branches = self
+        let mut branches = self
             .backup
             .as_ref()
             .map(Backup::branches)
             .unwrap_or_default();
+        branches.retain(|branch| !branch.is_disowned || args.timeline == Some(branch.id.epoch.0));
+        self.set_forked_aside(&branches, args)?;
         let mut copies: Vec<Position> = branches
             .iter()
             .filter_map(|branch| branch.newest.clone())
@@ -227,7 +233,7 @@ impl Survey {
             "the chain was restarted twice as timeline {timeline}; move the disks or archived objects of the abandoned restart away"
         );
         let differs = on_timeline().find(|copy| {
-            on_timeline().any(|other| other.height == copy.height && other.hash != copy.hash)
+            on_timeline().any(|other| other.frontier().compare(&copy.frontier()) == Gap::Fork)
         });
         if let Some(copy) = differs {
             bail!(
@@ -243,18 +249,28 @@ impl Survey {
         let certified = self.certified(best).cloned();
         plan::cross_check(&mut self.disks, best, certified.as_ref());
         // Sound survivors may hold the last certified block as a lock only.
-        let needed = certified.map_or(known, |one| {
-            known.max(Height(one.height.0.saturating_sub(1)))
-        });
-        let procedure =
-            match args.height.is_some() || args.timeline.is_some() || args.unpack.is_some() {
-                true => Procedure::Restart,
-                false => match plan::choose(&self.disks, best, needed, self.has_own_registry()) {
-                    // The registry may then want more survivors, and forces nothing if it does not.
-                    Procedure::Recovery if self.suspects_liars => Procedure::ForcedRecovery,
-                    procedure => procedure,
-                },
-            };
+        let needed = match certified.as_ref().map(Frontier::from) {
+            Some(proven) if proven.compare(&best.frontier()) == Gap::Epoch => {
+                known.max(proven.height)
+            }
+            Some(proven) => known.max(Height(proven.height.0.saturating_sub(1))),
+            None => known,
+        };
+        let procedure = match args.height.is_some()
+            || args.timeline.is_some()
+            || args.unpack.is_some()
+            || self
+                .forked
+                .iter()
+                .any(|disk| disk.is_in_site && disk.has_seat_at(disk.position()))
+        {
+            true => Procedure::Restart,
+            false => match plan::choose(&self.disks, best, needed, self.has_own_registry()) {
+                // The registry may then want more survivors, and forces nothing if it does not.
+                Procedure::Recovery if self.suspects_liars => Procedure::ForcedRecovery,
+                procedure => procedure,
+            },
+        };
         if let Some(disk) = plan::repairable(&self.disks, best).filter(|_| {
             procedure.may_lose_blocks()
                 && args.height.is_none()
@@ -296,6 +312,7 @@ impl Survey {
         let epochs = copies
             .iter()
             .map(|copy| copy.epoch)
+            .chain(self.forked.iter().map(|disk| disk.position().epoch))
             .chain(of_stores)
             .chain(self.backup.as_ref().map(Backup::highest_epoch));
         plan.epoch = Some(plan::restart_epoch(
@@ -304,6 +321,41 @@ impl Survey {
             epochs.max().unwrap_or_default(),
         )?);
         Ok(plan)
+    }
+
+    /// Moves the disks that have forked from the archive to `forked`. The archive's branch was acknowledged first, so it is kept; but
+    /// giving up a longer one takes `--height`.
+    fn set_forked_aside(&mut self, branches: &[Branch], args: &RestoreArgs) -> anyhow::Result<()> {
+        let Some(backup) = self.backup.as_ref().filter(|backup| backup.is_archive()) else {
+            return Ok(());
+        };
+        let Some(end) = branches.last().and_then(|branch| branch.newest.as_ref()) else {
+            return Ok(());
+        };
+        // Above the archive's end nothing can be compared, but a node that has seen the archived certificate has recorded its conflict.
+        let is_longer = |disk: &Disk| {
+            disk.position().timelines == end.timelines && disk.position().height > end.height
+        };
+        let has_conflict = self.disks.iter().any(|disk| {
+            is_longer(disk) && disk.state.log.as_ref().is_some_and(|log| log.has_conflict)
+        });
+        for disk in std::mem::take(&mut self.disks) {
+            let is_forked = (has_conflict && is_longer(&disk))
+                || end.frontier().compare(&disk.position().frontier()) == Gap::Fork
+                || backup.contradicts(disk.position())?;
+            ensure!(
+                !is_forked || !is_longer(&disk) || args.height.is_some(),
+                "the chain has forked, and {} has the longer branch. To give it up and continue the archive's, add --height {}. To keep it, see \
+                 \"The chain has forked\" in docs/disasters.md",
+                disk.name,
+                end.height
+            );
+            match is_forked {
+                true => self.forked.push(disk),
+                false => self.disks.push(disk),
+            }
+        }
+        Ok(())
     }
 
     /// Refuses to give up blocks that a disk may still hold.

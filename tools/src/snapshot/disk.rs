@@ -6,14 +6,14 @@ use anyhow::{Context, ensure};
 use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
-use axolotl_consensus::{LossSign, SignedVote, highest_votes};
+use axolotl_consensus::{LossSign, SignedVote, agent::Unfitness, highest_votes};
 use axolotl_service::control_socket::{self, HOLDINGS};
 use axolotl_storage::{
     DataDir, data_dir::VolumeIdentity, files::At, genesis_file::staged::GENESIS_FILE,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{open_stopped, outline::GenesisOutline, regain_stopped};
+use super::{StoppedNode, outline::GenesisOutline};
 use crate::keys::KeyPasswordArgs;
 
 /// What a node's data directory holds.
@@ -45,6 +45,9 @@ pub(crate) struct LogState {
     pub(crate) own: Option<SignedVote>,
     /// Whether the log has lost its tail, so that the node votes only if every validator answers.
     pub(crate) is_short: bool,
+    /// Whether the node has stopped because a proof contradicts its blocks.
+    #[serde(default)]
+    pub(crate) has_conflict: bool,
     /// The last votes of all validators.
     pub(crate) seen: Vec<SignedVote>,
 }
@@ -86,8 +89,12 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             appointment: None,
         });
     }
-    let (directory, chain) = open_stopped(path, password)?;
-    let (previous, startup) = regain_stopped(&directory, &chain)?;
+    let StoppedNode {
+        directory,
+        chain,
+        previous,
+        startup,
+    } = StoppedNode::open(path, password)?;
     let (head, lost) = (chain.head(), startup.amnesia.votes.map(|lost| lost.sign));
     // A damaged record must not hide the disk's blocks; --appointment makes up for it.
     let last_change = chain
@@ -112,6 +119,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             reached: startup.reached,
             own: startup.end.own,
             is_short: lost.is_some(),
+            has_conflict: matches!(previous.unfit, Some(Unfitness::Conflict { .. })),
             seen: highest_votes(&previous.evidence.records)
                 .into_values()
                 .chain(certified)

@@ -20,7 +20,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use super::{MadeDir, Unfinished, check_output, open_stopped, parent};
+use super::{MadeDir, StoppedNode, Unfinished, check_output, parent};
 use crate::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Time between lines of progress where there is no terminal: a replay can take hours.
@@ -47,7 +47,11 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     check_output(&args.file)?;
     check_data_dir(&args.data_dir)?;
     check_new(&args.file)?;
-    let (dir, chain) = open_stopped(&args.data_dir, &args.password)?;
+    let StoppedNode {
+        directory: dir,
+        chain,
+        ..
+    } = StoppedNode::open(&args.data_dir, &args.password)?;
     let genesis = args.genesis.clone().unwrap_or_else(|| dir.genesis_path());
     if !genesis.exists() {
         bail!(

@@ -25,7 +25,7 @@ use axolotl_ledger::ChainSpec;
 use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_server::config::SigningArgs;
 use axolotl_service::user_file;
-use axolotl_storage::DataDir;
+use axolotl_storage::{Access, DataDir};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -129,7 +129,7 @@ fn open(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<(DataDir, Cha
         )
     })?;
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(path, parameters_of(&head)?, accounts)?;
+    let chain = open_chain(path, parameters_of(&head)?, accounts, Access::ReadWrite)?;
     Ok((dir, chain))
 }
 

@@ -60,7 +60,13 @@ impl Place {
     pub(crate) fn chain(&self, node: &str) -> Chain {
         let genesis = self.path("genesis.json");
         let (_, spec) = genesis_of(&genesis).unwrap();
-        open_chain(&self.path(node), spec, GenesisState::File(genesis)).unwrap()
+        open_chain(
+            &self.path(node),
+            spec,
+            GenesisState::File(genesis),
+            Access::ReadWrite,
+        )
+        .unwrap()
     }
 
     fn identity(&self, node: &str) -> VolumeIdentity {
@@ -205,7 +211,7 @@ fn the_chain_of_a_running_node_is_not_exported() {
     let place = Place::new(1);
     let running = DataDir::open(&place.path("node")).unwrap();
     let error = place.export("file").unwrap_err();
-    let why = error.downcast_ref::<NodeIsRunning>().unwrap();
+    let why = error.downcast_ref::<stopped::NodeIsRunning>().unwrap();
     assert_eq!(why.pid, std::process::id().to_string());
     drop(running);
     place.export("file").unwrap();

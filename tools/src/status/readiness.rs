@@ -84,7 +84,8 @@ pub(super) fn faults(status: &StatusResponse, strict: bool) -> Vec<Notice> {
             .map(|why| Notice::new("healing_blocked", format!("healing is blocked: {why}"))),
     );
     let is_risk = |warning: &&Notice| {
-        warning.code == BLOCKS_DAMAGED || (strict && RISKS.contains(&warning.code.as_str()))
+        [BLOCKS_DAMAGED, "conflicting_blocks"].contains(&warning.code.as_str())
+            || (strict && RISKS.contains(&warning.code.as_str()))
     };
     faults.extend(status.warnings.iter().filter(is_risk).cloned());
     faults

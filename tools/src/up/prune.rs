@@ -82,7 +82,7 @@ pub(super) fn prune(home: &Home, dry_run: bool) -> anyhow::Result<Vec<Unneeded>>
         "{}: it holds no chain, and is left alone; specify a chain's home with --home",
         home.path().display()
     );
-    let _lock = home.lock("prune")?;
+    let _lock = (!dry_run).then(|| home.lock("prune")).transpose()?;
     let found = find(home).with_context(|| home.path().display().to_string())?;
     for Unneeded { path, .. } in found.iter().filter(|_| !dry_run) {
         let removed = match path.is_dir() {

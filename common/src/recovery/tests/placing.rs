@@ -12,6 +12,8 @@ use crate::{
 /// A block is the byte of which its hash consists. A block is valid when another byte follows.
 struct Ledger;
 
+impl CheckDraft for Ledger {}
+
 impl ExecuteAdopted for Ledger {
     type Executed = ();
     type Error = Infallible;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use axolotl_storage::block_log::NewBlock;
 
 use super::{
-    scrub::{given, noted, read_on},
+    scrub::{given, noted, proven, read_on},
     *,
 };
 use crate::{cache::HOT_READS, reader::FEW_TRANSACTIONS};
@@ -103,7 +103,7 @@ fn a_block_is_cached_when_it_is_small_or_read_repeatedly() {
 fn a_partial_read_notes_damage_and_sees_the_repair() {
     let dir = tempfile::tempdir().unwrap();
     let chain = busy(dir.path());
-    let (before, good) = (parts(&in_part(&chain)), given(&chain, BUSY.0));
+    let (before, good) = (parts(&in_part(&chain)), proven(&chain, BUSY.0));
     damage(dir.path(), &chain, BUSY.0);
     let error = chain.block_reader(BUSY).unwrap_err();
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
@@ -113,9 +113,9 @@ fn a_partial_read_notes_damage_and_sees_the_repair() {
         receipts: None,
         ..good.clone()
     };
-    chain.inner.repair(BUSY, &without).unwrap();
+    chain.repair(BUSY, &without).unwrap();
     assert!(in_part(&chain).receipts_lost());
-    chain.inner.repair(BUSY, &good).unwrap();
+    chain.repair(BUSY, &good).unwrap();
     assert_eq!(parts(&in_part(&chain)), before);
     assert!(noted(&chain).is_empty());
 }

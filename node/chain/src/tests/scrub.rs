@@ -71,6 +71,23 @@ pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
     }
 }
 
+/// As [`given`], for a chain whose certificates are empty: a repair verifies them.
+pub(super) fn proven(peer: &Chain, height: u64) -> Replacement {
+    let (mut replacement, key) = (given(peer, height), KeyPair::from_seed(&[1; 32]));
+    let mut one = replacement.proof.certificate().unwrap().clone();
+    let message = vote_sign_bytes(
+        &peer.spec().chain,
+        one.epoch,
+        one.height,
+        one.round,
+        VoteKind::Precommit,
+        Some(one.block),
+    );
+    one.signatures = vec![(key.public(), key.sign(&message))];
+    replacement.proof = one.into();
+    replacement
+}
+
 /// Reads up to the next damaged block, or to the head.
 pub(super) fn read_on(scrub: &mut Scrub) -> Scrubbed {
     loop {
@@ -129,13 +146,13 @@ fn damaged_blocks_are_found_and_replaced() {
             change(&|r| r.receipts = Some(Bytes::from_static(b"garbage"))),
         ];
         for (number, wrong) in wrong.iter().enumerate() {
-            let error = scrub.repair(wrong).unwrap_err();
+            let error = chain.repair(Height(height), wrong).unwrap_err();
             assert!(
                 matches!(error, StorageError::Repair { .. }),
                 "{height}, {number}: {error}"
             );
         }
-        scrub.repair(&good).unwrap();
+        chain.repair(Height(height), &good).unwrap();
     }
     assert_eq!(read_on(&mut scrub), Scrubbed::End);
     assert_eq!(noted(&chain), [0_u64; 0]);
@@ -155,15 +172,15 @@ fn a_lost_tail_below_the_checkpoint_is_noted_and_its_receipts_are_computed_again
     }
     drop(chain);
     let chain = open(dir.path(), options(NEVER));
-    assert_eq!(noted(&chain), [12]);
+    assert_eq!(noted(&chain), Vec::from_iter(5..=12));
 
     let mut scrub = Scrub::new(chain.clone());
     for height in 5..=12 {
         assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(height)));
         let good = given(&peer, height);
-        let found = scrub.with_receipts(good.block.clone(), good.proof.clone());
+        let found = chain.with_receipts(good.block.clone(), good.proof.clone());
         assert_eq!(found.as_ref(), Some(&good));
-        scrub.repair(&good).unwrap();
+        chain.repair(Height(height), &good).unwrap();
     }
     assert_eq!(read_on(&mut scrub), Scrubbed::End);
 }
@@ -182,9 +199,9 @@ fn receipts_are_not_computed_without_the_state_below_their_block() {
     let chain = open(dir.path(), without_history);
     decide(&chain, 2, Vec::new());
     chain.close().unwrap();
-    let mut scrub = Scrub::new(chain);
+    let mut scrub = Scrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(5)));
-    assert_eq!(scrub.with_receipts(good.block, good.proof), None);
+    assert_eq!(chain.with_receipts(good.block, good.proof), None);
 }
 
 #[test]
@@ -214,7 +231,7 @@ fn a_block_whose_receipts_nobody_has_is_replaced_without_them() {
         receipts: None,
         ..given(&peer, 5)
     };
-    scrub.repair(&without).unwrap();
+    chain.repair(Height(5), &without).unwrap();
     let block = chain.block(Height(5)).unwrap().unwrap();
     assert!(block.receipts_lost && block.receipts.is_empty());
     assert_eq!(block.block, peer.block(Height(5)).unwrap().unwrap().block);

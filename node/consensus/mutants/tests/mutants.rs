@@ -25,7 +25,7 @@ use sim::{
     byzantine::ActorKind,
     charters, disk_faults, failovers,
     failovers::Witnesses,
-    fleets, forecasts, liveness,
+    fleets, forecasts, histories, liveness,
     losses::random_loss,
     lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
     world::{Setup, heavy::Heavy},
@@ -191,12 +191,58 @@ fn damage_costs_no_seat_that_it_need_not() {
 }
 
 #[test]
-fn an_old_copy_is_exposed_for_good() {
-    for mutant in [Mutant::CertificateIgnored, Mutant::UnfitnessForgotten] {
-        finds(mutant, "agreement", 200, |seed| {
-            but(&["double_sign"], disk_faults::old_copies(seed))
+fn nobody_signs_against_the_frontier() {
+    for mutant in [Mutant::SignedBelowFrontier, Mutant::LaterProofsDropped] {
+        finds(mutant, "frontier", 30, histories::outrun);
+    }
+    for mutant in [Mutant::EndedEpochIgnored, Mutant::HoldIgnored] {
+        finds(mutant, "frontier", 400, |seed| {
+            but(&["double_sign"], histories::reverted(seed))
         });
     }
+}
+
+#[test]
+fn the_registry_is_a_witness_of_every_epoch() {
+    for mutant in [
+        OfRegistry::EpochEndsWithheld,
+        OfRegistry::EpochEndsNotStored,
+        OfRegistry::LaterArchiveIgnored,
+        OfRegistry::ArchivedHeadWithheld,
+    ] {
+        finds(mutant, "agreement", 400, |seed| {
+            but(
+                &["double_sign", "frontier", "records", "seals"],
+                histories::reverted(seed),
+            )
+        });
+    }
+}
+
+#[test]
+fn only_verified_proofs_stop_a_validator() {
+    finds(Mutant::FrontierUnverified, "progress", 3, thefts::misled);
+    finds(OfAll::SignatureEndsEpoch, "progress", 3, thefts::misled);
+}
+
+#[test]
+fn lost_blocks_are_regained_with_their_records() {
+    for mutant in [Mutant::StoredRecordIgnored, Mutant::AdoptedBlockUnproven] {
+        finds(mutant, "progress", 200, histories::truncated);
+    }
+}
+
+#[test]
+fn an_old_copy_is_exposed_for_good() {
+    finds(
+        Mutant::CertificateIgnored,
+        "agreement",
+        10,
+        histories::one_block_back,
+    );
+    finds(Mutant::UnfitnessForgotten, "agreement", 200, |seed| {
+        but(&["double_sign"], disk_faults::old_copies(seed))
+    });
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 use axolotl_common::{
     Epoch, Hash, Height, VolumeId,
     recovery::{Misplaced, PromiseRefusal, Veto},
-    registry_api::RecoveryAnswer,
+    registry_api::{RecoveryAnswer, UNFIT_CONFLICT, UNFIT_OLD_COPY},
 };
 
 use crate::{driver::LostLock, pending::NotKept};
@@ -210,6 +210,9 @@ pub enum Unfitness {
     /// The epoch in force names another data directory for this key.
     #[error("the epoch names volume {0} for this key, and this is another one")]
     OtherVolume(VolumeId),
+    /// The registry held this validator at its start.
+    #[error("its data is an old copy: the chain has continued in a later epoch")]
+    OldCopy,
     /// The node cannot vote for now, and may wake at any time.
     #[error("its disk or consensus thread is hung")]
     Hung,
@@ -221,7 +224,8 @@ impl Unfitness {
         match self {
             Self::MissingLog => "unfit_missing_log",
             Self::DamagedLog => "unfit_damaged_log",
-            Self::Conflict { .. } => "unfit_conflict",
+            Self::Conflict { .. } => UNFIT_CONFLICT,
+            Self::OldCopy => UNFIT_OLD_COPY,
             Self::LostSeal(_) => "unfit_lost_seal",
             Self::LostVote => "unfit_lost_vote",
             Self::LostBlock(_) => "unfit_lost_block",

@@ -17,6 +17,9 @@ use crate::{amnesia::LossSign, driver::Driver, effect::Effect, mutant};
 
 /// Why the log of this node, or its volume, keeps it from voting.
 pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
+    if driver.is_old_copy() {
+        return Some(Unfitness::OldCopy);
+    }
     if driver.is_unfit() {
         let lost = driver.lost_seal().map(Unfitness::LostSeal);
         return lost.or(driver.amnesia().votes.map(|votes| match votes.sign {

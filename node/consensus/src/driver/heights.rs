@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use axolotl_common::{CommitCertificate, Round};
+use axolotl_common::{CommitCertificate, Frontier, Gap, Round};
 
-use super::{Current, Driver, Phase};
+use super::{Current, Driver, Outrun, Phase, sealing::lock_in};
 use crate::{
     amnesia::{AmnesiaCheck, LogEnd, LossSign, Testimony},
     bodies::{Bodies, BodyState, ProposedIn},
@@ -164,6 +164,7 @@ impl Driver {
             built: before.and_then(|before| before.built),
             phase: Phase::Held(records),
             votes: false,
+            outrun: None,
             start,
             entered: now,
             committee,
@@ -183,6 +184,7 @@ impl Driver {
         }
         let me = self.signer.me();
         let is_excluded = self.other_volume().is_some() || self.lost_this_seal();
+        let is_outrun = self.is_outrun();
         let Some(current) = &mut self.current else {
             return Ok(());
         };
@@ -202,7 +204,7 @@ impl Driver {
         }
 
         let may_sign = member && self.amnesia.may_sign(now, &me, &current.start);
-        if member && self.amnesia.is_asking() {
+        if member && (self.amnesia.is_asking() || self.is_old_copy) {
             // Asks once per interval, not again with every answer.
             let id = self.timer_id(TimerKind::Amnesia, Round(0));
             if !self.timers.contains(&id) {
@@ -212,6 +214,10 @@ impl Driver {
             return Ok(());
         }
         let records = std::mem::take(records);
+        current.outrun = (may_sign && is_outrun).then(|| Outrun {
+            lock: lock_in(&records, &me, current),
+        });
+        let may_sign = may_sign && !is_outrun;
         current.phase = Phase::Idle;
         current.votes = may_sign;
         current.core = Core::new(
@@ -430,6 +436,33 @@ impl Driver {
         }
         self.amnesia.answer(testimony);
         self.release(now)
+    }
+
+    /// Whether the frontier forbids signing at this height. A certificate of this very height does not: its only holder may withhold
+    /// the block, and its signers are locked or unfit, so no other block can be decided.
+    fn is_outrun(&self) -> bool {
+        match self.gap() {
+            Gap::None | Gap::LastBlock => false,
+            Gap::Blocks => !mutant!(SignedBelowFrontier),
+            Gap::Epoch | Gap::Timeline | Gap::Fork => true,
+        }
+    }
+
+    /// Notes a proven position, and stops signing if the chain has passed this height.
+    pub(super) fn raise_frontier(&mut self, proven: Frontier) {
+        if self.frontier.is_none_or(|known| proven.is_beyond(&known)) {
+            self.frontier = Some(proven);
+        }
+        let (is_outrun, lock) = (self.is_outrun(), self.precommitted());
+        if let Some(current) = self
+            .current
+            .as_mut()
+            .filter(|current| current.votes && is_outrun)
+        {
+            current.core.silence();
+            (current.votes, current.building) = (false, None);
+            current.outrun = Some(Outrun { lock });
+        }
     }
 
     /// Stops signing if this is a genuine vote of this key that the log lacks.

@@ -1,6 +1,6 @@
 //! Input of messages and verdicts into the core.
 
-use axolotl_common::{Hash, Height, Round};
+use axolotl_common::{CommitCertificate, Hash, Height, Round};
 use bytes::Bytes;
 
 use super::{Admission, Driver, Phase, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND};
@@ -87,6 +87,25 @@ impl Driver {
             Payload::Round(certificate) => self.feed(CoreInput::RoundCertificate(certificate)),
             Payload::Decided(_) => Ok(()),
         }
+    }
+
+    /// Takes a verified certificate. One of the height being decided enters as its precommits, which may complete the quorum here.
+    pub(super) fn certified(&mut self, certificate: &CommitCertificate) -> Result<(), FatalError> {
+        self.raise_frontier(certificate.into());
+        if self.height() != Some(certificate.height) || self.is_held() {
+            return Ok(());
+        }
+        let me = self.signer.me();
+        for vote in certificate
+            .precommits()
+            .filter(|signed| signed.vote.validator != me)
+        {
+            self.receive_current(Message {
+                copy: 0,
+                payload: Payload::Vote(vote),
+            })?;
+        }
+        Ok(())
     }
 
     fn proposed(&mut self, signed: SignedProposal, bytes: Bytes) -> Result<(), FatalError> {

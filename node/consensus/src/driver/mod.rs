@@ -21,7 +21,9 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, ValidatorSet, VolumeId};
+use axolotl_common::{
+    Epoch, Frontier, Gap, Hash, Height, PublicKey, Round, ValidatorSet, VolumeId,
+};
 use bytes::Bytes;
 
 use self::checks::Check;
@@ -83,6 +85,12 @@ enum Phase {
     Sealed(Option<Box<Lock>>),
 }
 
+/// A height that the chain has provably passed. The core still follows it, and may lock blocks that the node never precommitted.
+struct Outrun {
+    /// The lock when the node stopped signing, which a recovery must learn.
+    lock: Option<Lock>,
+}
+
 /// The height being decided.
 struct Current {
     start: HeightStart,
@@ -93,6 +101,8 @@ struct Current {
     phase: Phase,
     /// Whether this node signs at this height.
     votes: bool,
+    /// Set if only the frontier keeps this node from signing at this height.
+    outrun: Option<Outrun>,
     bodies: Bodies,
     /// Hashes that the proposer of a round signed, in order.
     signed: BTreeMap<Round, Vec<Hash>>,
@@ -148,6 +158,10 @@ pub struct Driver {
     sealed: Option<Epoch>,
     /// The log lacks a seal of this epoch.
     lost_seal: Option<Epoch>,
+    /// The highest position that was proven from outside.
+    frontier: Option<Frontier>,
+    /// See [`Input::Hold`].
+    is_old_copy: bool,
     ahead: Ahead,
     timers: BTreeSet<TimerId>,
     work: bool,
@@ -195,6 +209,8 @@ impl Driver {
             last_vote: None,
             sealed: None,
             lost_seal: None,
+            frontier: None,
+            is_old_copy: false,
             ahead: Ahead::default(),
             timers: BTreeSet::new(),
             work: false,
@@ -291,6 +307,15 @@ impl Driver {
                 self.own_vote_seen(vote);
                 self.release(now)
             }
+            Input::Certified(certificate) => self.certified(&certificate),
+            Input::EpochEnded(frontier) => {
+                self.raise_frontier(frontier);
+                Ok(())
+            }
+            Input::Hold(is_held) => {
+                self.is_old_copy = is_held && !mutant!(HoldIgnored);
+                self.release(now)
+            }
             Input::SealSeen(note) => self.seal_seen(now, &note),
             Input::RoundTrips(found) => {
                 if let Some(current) = &self.current {
@@ -365,9 +390,27 @@ impl Driver {
     }
 
     /// Returns whether this node signs at the height being decided: a validator with the volume that the epoch's
-    /// record names, whose amnesia check is through.
+    /// record names, whose amnesia check is through. A validator that only lags counts too.
     pub fn votes(&self) -> bool {
-        self.current.as_ref().is_some_and(|current| current.votes)
+        self.current.as_ref().is_some_and(|current| {
+            current.votes || (current.outrun.is_some() && self.gap() == Gap::Blocks)
+        })
+    }
+
+    /// Returns where the head stands against the frontier.
+    fn gap(&self) -> Gap {
+        let head = self
+            .epoch()
+            .zip(self.height())
+            .map(|(epoch, next)| Frontier::new(epoch, Height(next.0 - 1)));
+        self.frontier
+            .zip(head)
+            .map_or(Gap::None, |(frontier, head)| frontier.compare(&head))
+    }
+
+    /// Returns whether the registry holds this validator as an old copy.
+    pub(crate) fn is_old_copy(&self) -> bool {
+        self.is_old_copy && self.is_validator()
     }
 
     /// Returns the volume that the record of the epoch names for this node, when it is another than this one: nothing

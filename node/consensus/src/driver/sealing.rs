@@ -126,10 +126,11 @@ impl Driver {
     }
 
     /// Returns the lock, if this node itself precommitted: a core that only follows the rounds has one, too.
-    fn precommitted(&self) -> Option<Lock> {
+    pub(super) fn precommitted(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
         match current.phase {
             Phase::Held(_) | Phase::Sealed(_) => self.lock(),
+            _ if let Some(outrun) = &current.outrun => outrun.lock.clone(),
             _ => self.lock().filter(|_| current.votes),
         }
     }
@@ -148,6 +149,7 @@ impl Driver {
         self.future.clear();
         if let Some(current) = &mut self.current {
             current.phase = Phase::Sealed(lock.map(Box::new));
+            current.outrun = None;
             current.votes = false;
             current.building = None;
             current.core.silence();

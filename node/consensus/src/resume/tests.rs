@@ -30,13 +30,14 @@ fn disk(records: &[LogRecord]) -> DiskEvidence {
         volume: next().validators.members()[0].volume_id,
         records: records.to_vec(),
         holes: Vec::new(),
+        epochs: Vec::new(),
         reached: Height(4),
         amnesia: Amnesia::default(),
     }
 }
 
 fn decide(records: &[LogRecord]) -> Resume {
-    Startup::decide(&chain(), &next(), &disk(records), None).resume
+    Startup::decide(&chain(), &next(), &disk(records), &[]).resume
 }
 
 fn loss(
@@ -45,7 +46,7 @@ fn loss(
     certified: Option<&CommitCertificate>,
 ) -> Option<LossSign> {
     Some(
-        Startup::decide(&chain(), next, disk, certified)
+        Startup::decide(&chain(), next, disk, certified.cloned().as_slice())
             .amnesia
             .votes?
             .sign,
@@ -55,7 +56,10 @@ fn loss(
 /// Returns the certificate of height 5.
 fn certificate(signers: [u8; 3]) -> CommitCertificate {
     match decide(&[&signers.map(precommit)[..], &[block(1, 5)]].concat()) {
-        Resume::Store { certificate, .. } => certificate,
+        Resume::Store {
+            proof: BlockProof::Certificate(certificate),
+            ..
+        } => certificate,
         other => panic!("{other:?}"),
     }
 }
@@ -111,7 +115,11 @@ fn a_block_is_regained_only_with_its_bytes_and_a_quorum_of_precommits() {
     let with = |last: [LogRecord; 2]| {
         decide(&[&[precommit(1), precommit(2), block(1, 6)][..], &last].concat())
     };
-    let Resume::Store { certificate, bytes } = with([precommit(3), block(1, 5)]) else {
+    let Resume::Store {
+        proof: BlockProof::Certificate(certificate),
+        bytes,
+    } = with([precommit(3), block(1, 5)])
+    else {
         panic!("the block was not regained");
     };
     assert_eq!((certificate.block, &*bytes), (BLOCK, &b"block"[..]));
@@ -136,7 +144,7 @@ fn a_checkpoint_above_both_logs_holds_consensus_back() {
         reached: Height(5),
         ..disk(&[])
     };
-    let found = Startup::decide(&chain(), &next(), &disk, None);
+    let found = Startup::decide(&chain(), &next(), &disk, &[]);
     assert_eq!((found.resume, found.reached), (Resume::Fetch, Height(5)));
 }
 

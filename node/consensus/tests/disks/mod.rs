@@ -4,7 +4,7 @@ use crate::{
     SEEDS, outcome,
     sim::{
         disk_faults::{clock_jumps, damaged_disks, lost_tails, old_copies, unfit_witness},
-        run, seeds,
+        histories, run, seeds, thefts,
         world::{Setup, Tally},
     },
 };
@@ -78,4 +78,42 @@ fn old_copies_lose_no_final_block() {
 #[test]
 fn blocks_continue_once_the_clocks_are_right_again() {
     reaches(100, clock_jumps, &[]);
+}
+
+#[test]
+fn old_copies_sign_nothing_in_any_epoch_of_a_history() {
+    reaches(
+        100,
+        histories::reverted,
+        &[
+            "held as an old copy",
+            "recovery record",
+            "forced record",
+            "halted by damage",
+        ],
+    );
+}
+
+#[test]
+fn lost_tails_are_regained_across_a_history() {
+    reaches(
+        60,
+        histories::truncated,
+        &["record regained", "adopted block regained"],
+    );
+}
+
+#[test]
+fn false_proofs_and_retired_keys_stop_no_validator() {
+    reaches(5, thefts::misled, &[]);
+}
+
+#[test]
+fn a_validator_that_lags_signs_nothing_until_it_has_synced() {
+    reaches(8, histories::outrun, &[]);
+}
+
+#[test]
+fn validators_do_not_sign_their_last_block_again() {
+    reaches(10, histories::one_block_back, &[]);
 }

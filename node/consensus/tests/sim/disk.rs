@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::Mandate;
 use axolotl_common::{
-    EpochRecord, Height, PublicKey, VolumeId,
+    EpochRecord, Height, PublicKey, SignedRecord, VolumeId,
     recovery::{Ballot, Promises},
 };
 use axolotl_consensus::{Amnesia, DiskEvidence, LogEntry, LogRecord};
@@ -37,6 +37,8 @@ pub(crate) struct Disk {
     pub(crate) reached: Height,
     pub(crate) amnesia: Amnesia,
     pub(crate) chain: Chain,
+    /// Recovery and forced records whose blocks were lost. They have files of their own.
+    epochs: Vec<SignedRecord>,
     pub(crate) volume: VolumeId,
     /// Promises to registries.
     pub(crate) promises: Promises,
@@ -58,6 +60,7 @@ impl Disk {
             reached: chain.origin.height(),
             amnesia: Amnesia::default(),
             chain,
+            epochs: Vec::new(),
             volume,
             promises: Promises::default(),
             mandate: Mandate::default(),
@@ -98,6 +101,17 @@ impl Disk {
         self.rotten.retain(|number| *number < kept);
     }
 
+    /// Loses the last blocks of the block log.
+    pub(crate) fn lose_blocks(&mut self, count: u64) {
+        let entered = self
+            .chain
+            .held()
+            .flat_map(|stored| &stored.ahead)
+            .chain(&self.chain.ahead);
+        self.epochs.extend(entered.cloned());
+        self.chain.lose_tail(count);
+    }
+
     /// Returns every record that was written, readable or not.
     pub(crate) fn written(&mut self) -> Vec<LogRecord> {
         let decode =
@@ -123,6 +137,7 @@ impl Disk {
             records,
             holes,
             reached: self.reached,
+            epochs: self.epochs.clone(),
             amnesia: self.amnesia,
         }
     }

@@ -27,6 +27,8 @@ pub(crate) enum DiskFault {
     OldRelease(usize),
     /// The registry restarts, and its store has lost every write since it was copied.
     RewindStore,
+    /// The same, with its whole machine, so that nothing there shows the loss.
+    OldStore,
 }
 
 /// What a node loses. A log that is an older copy is one that has lost its tail.

@@ -5,8 +5,8 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible};
 use axolotl_common::{
     ChainRef, EpochRecord, Hash, SignedRecord, ValidatorSet,
     recovery::{
-        Adopted, BlockFault, ChainView, DraftError, ExecuteAdopted, Finding, PlaceError, Sets,
-        check_acknowledgements, check_draft,
+        Adopted, BlockFault, ChainView, CheckDraft, DraftError, ExecuteAdopted, Finding,
+        PlaceError, Sets, check_acknowledgements, check_draft,
     },
 };
 use bytes::Bytes;
@@ -46,7 +46,9 @@ impl ExecuteAdopted for Execution<'_> {
             carries: decoded.record.as_ref().map(|signed| set(&signed.record)),
         })
     }
+}
 
+impl CheckDraft for Execution<'_> {
     fn check_draft(
         &self,
         chain: &ChainRef,

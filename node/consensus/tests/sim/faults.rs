@@ -7,8 +7,8 @@ use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    byzantine::ActorKind, disk_faults::DiskFault, liveness::LastingFault, losses::LossFault,
-    machine::FleetFault, net::Micros, vetoes::Pacing,
+    byzantine::ActorKind, disk_faults::DiskFault, histories::HistoryStep, liveness::LastingFault,
+    losses::LossFault, machine::FleetFault, net::Micros, vetoes::Pacing,
 };
 
 /// One fault.
@@ -37,6 +37,8 @@ pub(crate) enum Fault {
     LoseBlocks(usize, u64),
     /// Disks lose or alter what they had synced.
     Disk(DiskFault),
+    /// The chain enters another epoch, or gains a witness.
+    History(HistoryStep),
     /// See [`LastingFault`].
     Lasting(LastingFault),
     /// The wall clock of a node is wrong by this many seconds.

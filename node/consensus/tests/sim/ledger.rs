@@ -6,9 +6,9 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, BlockProof, ChainRef, EpochRecord, Fork, ForkSchedule, Hash, Height, KeyPair,
-    KeyPrefix, Member, NodeId, Origin, ParamsSchedule, PublicKey, QuorumRule, SignedRecord,
-    ValidatorSet, VolumeId,
+    Authorities, BlockProof, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkSchedule,
+    Frontier, Hash, Height, KeyPair, KeyPrefix, Member, NodeId, Origin, ParamsSchedule, PublicKey,
+    QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     membership::{PlannedFault, RecordKind, check_planned},
     params::FixedParams,
@@ -162,6 +162,7 @@ impl Stored {
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
     pub(crate) origin: Origin,
+    genesis: Arc<EpochRecord>,
     /// The blocks above the origin; `None` for those that the node lacks. The last one is always there.
     blocks: Vec<Option<Stored>>,
     /// Lowest height from which on the node has every block.
@@ -197,6 +198,7 @@ impl Chain {
         let origin = Origin::at(record.base_height);
         Self {
             origin,
+            genesis: Arc::new(record.clone()),
             blocks: Vec::new(),
             oldest: origin.first_block(),
             rule,
@@ -249,6 +251,28 @@ impl Chain {
         self.blocks.iter().flatten()
     }
 
+    /// Returns the last certificate of an epoch.
+    pub(crate) fn last_certificate(&self, epoch: Epoch) -> Option<&CommitCertificate> {
+        self.held()
+            .rev()
+            .filter_map(|stored| stored.proof.certificate())
+            .find(|one| one.epoch == epoch)
+    }
+
+    /// Returns how far this chain has come.
+    pub(crate) fn frontier(&self) -> Frontier {
+        let entered = self
+            .held()
+            .flat_map(|stored| &stored.ahead)
+            .chain(&self.ahead);
+        let forced = entered
+            .map(|signed| &signed.record)
+            .rfind(|record| record.kind == RecordKind::Forced);
+        Frontier::new(self.set.epoch(), self.height())
+            .on(forced.map_or(Epoch(0), |record| record.number))
+            .with_hash(self.head())
+    }
+
     /// Returns the blocks right above a height, at most this many; none if the node lacks the first of them.
     pub(crate) fn above(&self, height: Height, most: usize) -> Vec<Stored> {
         let below = self.count_up_to(height);
@@ -288,10 +312,10 @@ impl Chain {
         self.find_oldest();
     }
 
-    /// Loses the last blocks of a chain that began with `n` validators and holds every block.
-    pub(crate) fn lose_tail(&mut self, n: usize, count: u64) {
+    /// Loses the last blocks of a chain that holds every block.
+    pub(crate) fn lose_tail(&mut self, count: u64) {
         let kept = self.count_up_to(Height(self.height().0.saturating_sub(count)));
-        let whole = std::mem::replace(self, Self::new(self.origin, n, self.rule));
+        let whole = std::mem::replace(self, Self::of((*self.genesis).clone(), self.rule));
         for stored in whole.above(whole.origin.height(), kept) {
             for signed in &stored.ahead {
                 if signed.record.number > self.set.epoch() {

@@ -14,6 +14,7 @@ pub(crate) mod failovers;
 pub(crate) mod faults;
 pub(crate) mod fleets;
 pub(crate) mod forecasts;
+pub(crate) mod histories;
 pub(crate) mod invariants;
 pub(crate) mod ledger;
 pub(crate) mod liveness;

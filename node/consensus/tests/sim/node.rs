@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use axolotl_common::{Hash, Height, KeyPair, SignedRecord, genesis::Timing};
+use axolotl_common::{FrontierProofs, Hash, Height, KeyPair, SignedRecord, genesis::Timing};
 use axolotl_consensus::{
     Config, DiskEvidence, HangDetector, KnownHeads, Now, Startup, Terms, TimerId, Validator,
+    Witnesses,
     agent::{AgentConfig, Ticket},
     seats::SeatRules,
     timestamps,
@@ -69,6 +70,11 @@ pub(crate) struct Running {
     pub(crate) hang: HangDetector,
     /// The log, until the chain has regained its lost blocks and consensus starts.
     pub(crate) unreplayed: Option<DiskEvidence>,
+    /// What the registry showed at the start.
+    pub(crate) proofs: FrontierProofs,
+    pub(crate) witnesses: Witnesses,
+    /// Whether the registry holds this validator as an old copy.
+    pub(crate) is_held: bool,
     /// Timers that are set, with the number of their latest setting.
     pub(crate) timers: BTreeMap<TimerId, u64>,
     pub(crate) mempool: BTreeSet<u64>,
@@ -147,6 +153,9 @@ impl Node {
                 },
             ),
             unreplayed: None,
+            proofs: FrontierProofs::default(),
+            witnesses: Witnesses::default(),
+            is_held: false,
             hang: HangDetector::default(),
             timers: BTreeMap::new(),
             mempool: BTreeSet::new(),
@@ -204,12 +213,15 @@ impl Node {
     /// Returns why the node must not vote, and is no survivor.
     pub(crate) fn is_unfit(&self) -> bool {
         let unfit = |running: &Running| match &running.unreplayed {
-            Some(disk) => {
-                Startup::decide(&ledger::chain_ref(), &self.disk.chain.start(), disk, None)
-                    .amnesia
-                    .votes
-                    .is_some()
-            }
+            Some(disk) => Startup::decide(
+                &ledger::chain_ref(),
+                &self.disk.chain.start(),
+                disk,
+                &running.proofs.certificates,
+            )
+            .amnesia
+            .votes
+            .is_some(),
             None => running.validator.unfitness().is_some() || running.hang.is_hung(),
         };
         self.disk.conflict || self.running.as_ref().is_some_and(unfit)

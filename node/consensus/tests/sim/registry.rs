@@ -7,7 +7,7 @@ use std::{
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
-    Origin,
+    Epoch, Origin,
     genesis::{GenesisTemplate, Timing},
     recovery::Ballot,
     registry_api::Heartbeat,
@@ -109,6 +109,8 @@ pub(crate) struct Link {
     pub(crate) last: Micros,
     /// The node's last report, without its height, and its time.
     pub(crate) beat: Option<(Micros, Heartbeat)>,
+    /// The epochs whose last certificate the registry has asked for.
+    pub(crate) wanted_ends: Vec<Epoch>,
 }
 
 /// A process.

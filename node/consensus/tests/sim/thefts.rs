@@ -8,6 +8,7 @@ use super::{
     byzantine::ActorKind,
     faults::{Fault, Plan},
     fleets,
+    histories::HistoryStep,
     losses::{Expect, LossFault, Trap, plain, setup},
     machine::FleetFault,
     net::Micros,
@@ -40,6 +41,8 @@ pub(crate) enum Theft {
     Forge,
     /// Signs records that give a second seat to the owner whose key he has too.
     Annex,
+    /// Answers heartbeats with false proofs of the frontier, until the run ends. He also has every retired key.
+    Mislead,
 }
 
 fn at(time: Micros, fault: LossFault) -> (Micros, Fault) {
@@ -243,4 +246,24 @@ pub(crate) fn misreported(seed: u64) -> Setup {
         guarded: true,
         ..setup
     }
+}
+
+/// [`Theft::Mislead`] after three of four validators were replaced.
+pub(crate) fn misled(seed: u64) -> Setup {
+    let mut events: Vec<_> = (1..4)
+        .map(|seat| {
+            (
+                2 * SECOND * seat as u64,
+                Fault::History(HistoryStep::Replace(seat)),
+            )
+        })
+        .collect();
+    events.push(at(10 * SECOND, LossFault::Theft(Theft::Mislead)));
+    setup(
+        seed,
+        (4, 4),
+        12 * SECOND,
+        events,
+        plain(Vec::new(), Expect::Blocks),
+    )
 }

@@ -1,8 +1,13 @@
-//! Reads the evidence that a data directory holds, for the decision at startup.
+//! Reads the evidence that a data directory holds, for the decision at startup, and regains blocks from its consensus log.
 
-use axolotl_chain::Chain;
-use axolotl_common::CommitCertificate;
-use axolotl_consensus::{Amnesia, DiskEvidence, LogRecord, Startup, agent::Unfitness};
+use std::path::Path;
+
+use axolotl_chain::{Chain, StorageError};
+use axolotl_common::{FrontierProofs, Height, SignedRecord, ValidatorSet};
+use axolotl_consensus::{
+    Amnesia, DiskEvidence, LogEntry, LogRecord, Resume, Startup, agent::Unfitness, proven_block,
+};
+use axolotl_ledger::{Block, block::has_record, peek_header};
 use axolotl_storage::{
     ConsensusLog, DataDir,
     data_dir::{CONFLICT_RECORD, DataDirError},
@@ -20,8 +25,10 @@ pub struct PreviousRun {
     pub evidence: DiskEvidence,
     /// Why this volume must never vote again.
     pub unfit: Option<Unfitness>,
-    /// The highest certificate that the registry knows, unverified.
-    pub certified: Option<CommitCertificate>,
+    /// What the registry has shown, unverified.
+    pub proofs: FrontierProofs,
+    /// Whether the registry holds this validator as an old copy.
+    pub is_held: bool,
 }
 
 impl PreviousRun {
@@ -61,6 +68,7 @@ impl PreviousRun {
         let evidence = DiskEvidence {
             key: data.key().public(),
             volume: data.volume_id(),
+            epochs: own_epochs(chain, chain.head().height(), &records)?,
             records,
             holes,
             reached: chain.logged_height(),
@@ -69,19 +77,105 @@ impl PreviousRun {
         Ok(Self {
             evidence,
             unfit,
-            certified: None,
+            proofs: FrontierProofs::default(),
+            is_held: false,
         })
     }
 
     /// Decides for the chain's present head.
     pub fn decide(&self, chain: &Chain) -> Startup {
-        Startup::decide(
+        let mut startup = Startup::decide(
             &chain.spec().chain,
             &next_start(chain),
             &self.evidence,
-            self.certified.as_ref(),
-        )
+            &self.proofs.certificates,
+        );
+        // The node could not notice a short consensus log without the head's certificate.
+        if startup.resume == Resume::Consensus && chain.has_lost_head() {
+            startup.resume = Resume::Fetch;
+        }
+        startup
     }
+}
+
+/// Returns the recovery, forced and restart records that this node had put into force from a height on. One whose file is lost is
+/// still in the first block of its epoch, if the node has logged that.
+fn own_epochs(
+    chain: &Chain,
+    base: Height,
+    log: &[LogRecord],
+) -> Result<Vec<SignedRecord>, StorageError> {
+    let carried = log.iter().filter_map(|record| match &record.entry {
+        LogEntry::Block { bytes, .. }
+            if peek_header(bytes).is_ok_and(|header| has_record(&header)) =>
+        {
+            let signed = Block::decode(bytes, chain.spec().chain.id, &|_| None)
+                .ok()?
+                .record()?;
+            (signed.record.number == record.epoch).then_some(signed)
+        }
+        _ => None,
+    });
+    Ok(chain
+        .records_since(base)?
+        .into_iter()
+        .chain(carried)
+        .collect())
+}
+
+/// Repairs the damaged blocks up to the head that the consensus log proves, and whose receipts can be computed again. Both the log
+/// and the state history move on, so this comes before consensus starts, and before peers are asked.
+///
+/// # Errors
+/// When the disk fails.
+pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), StorageError> {
+    let damaged = chain.damaged().borrow().clone();
+    let Some(&first) = damaged.range(chain.oldest_state().next()..).next() else {
+        return Ok(());
+    };
+    // The log may be written meanwhile, and may be damaged too: what can be read is verified.
+    let readable = ConsensusLog::read_all(consensus_dir)
+        .into_iter()
+        .flatten()
+        .flatten();
+    let wanted =
+        readable.filter(|record| record.height >= first && damaged.contains(&record.height));
+    let log: Vec<_> = wanted
+        .filter_map(|record| LogRecord::decode(&record.bytes).ok())
+        .collect();
+    let (spec, epochs) = (chain.spec(), own_epochs(chain, first, &log)?);
+    for &height in damaged.range(first..) {
+        let begun = epochs
+            .iter()
+            .filter(|signed| signed.record.base_height.next() == height)
+            .max_by_key(|signed| signed.record.number);
+        let validators = match begun {
+            Some(signed) => Ok(ValidatorSet::new(
+                &spec.chain,
+                &signed.record,
+                spec.genesis.axolotl().quorum,
+            )),
+            None => chain.validators_at(height),
+        };
+        let proven = validators
+            .ok()
+            .and_then(|validators| proven_block(&spec.chain, &validators, height, &log, &epochs));
+        let Some(replacement) =
+            proven.and_then(|(proof, bytes)| chain.with_receipts(bytes.into(), proof))
+        else {
+            continue;
+        };
+        match chain.repair(height, &replacement) {
+            Ok(()) => {
+                tracing::info!(%height, "a damaged block was replaced from the consensus log");
+            }
+            Err(error) if error.is_fatal() => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "the consensus log holds no valid replacement for a damaged block");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Stores what the log has lost; durable when this returns.

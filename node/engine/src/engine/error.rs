@@ -103,7 +103,7 @@ pub enum ChainConflict {
     Blocks(#[from] Conflict),
     /// The same validators have also finalised another block.
     #[error(
-        "the registry holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"
+        "the registry or its archive holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"
     )]
     Certified {
         /// Hash of the other block.

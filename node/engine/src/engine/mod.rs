@@ -46,7 +46,7 @@ use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, StateCopy};
 use axolotl_common::Mandate;
 use axolotl_common::{
-    Approval, CommitCertificate, Epoch, Evidence, Hash, Height, KeyPair, PublicKey, Round,
+    Approval, Epoch, Evidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
     SignedRecord, VolumeId,
     membership::MAX_MEMBERS,
     recovery::{RegistryStart, SealNote},
@@ -67,7 +67,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::commits::CommitMeter;
-pub use self::disk::PreviousRun;
+pub use self::disk::{PreviousRun, repair_from_log};
 pub use self::error::{ChainConflict, EngineError, Refusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
@@ -126,8 +126,10 @@ enum Inbound {
         testimony: Box<Testimony>,
         seal: Option<SealNote>,
     },
-    /// The highest certificate that the registry knows, unverified.
-    Certified(Box<CommitCertificate>),
+    /// The registry's proofs of the frontier, unverified.
+    Proofs(FrontierProofs),
+    /// The registry no longer holds this validator.
+    Released,
     /// A directive about a recovery or a record; the reply is its result.
     Ordered {
         order: Box<Directive>,
@@ -176,6 +178,8 @@ pub struct EngineStatus {
     pub regains: Option<Height>,
     /// A block that this node once had, as a lost vote for the next one proves.
     pub forgotten: Option<Height>,
+    /// Whether the registry holds this node as an old copy.
+    pub is_held: bool,
     /// Epoch of the newest planned record that waits for a block.
     pub pending: Option<Epoch>,
     /// All planned records that wait, each with the reason for which this node does not vote for it yet.
@@ -430,12 +434,18 @@ impl Engine {
         }
     }
 
-    /// Queues the registry's highest certificate, which may expose this node's disk as an old copy.
-    pub fn certificate_seen(&self, certificate: CommitCertificate) {
-        drop(
-            self.inbox
-                .try_send(Inbound::Certified(Box::new(certificate))),
-        );
+    /// Queues the registry's proofs, which may expose this node's disk as an old copy. Every heartbeat repeats them.
+    pub fn proofs_seen(&self, proofs: FrontierProofs) {
+        if !proofs.is_empty() {
+            drop(self.inbox.try_send(Inbound::Proofs(proofs)));
+        }
+    }
+
+    /// Ends the hold under which this validator started, if there is one.
+    pub fn release(&self) {
+        if self.status.borrow().is_held {
+            drop(self.inbox.try_send(Inbound::Released));
+        }
     }
 
     /// Executes a directive about a recovery, or accepts a record: a planned one waits for a block, others

@@ -16,19 +16,19 @@ use std::{
 use axolotl_chain::{Chain, Head};
 use axolotl_common::Mandate;
 use axolotl_common::{
-    CommitCertificate, Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS,
-    registry_api::Directive,
+    CommitCertificate, Frontier, FrontierProofs, Gap, Hash, Height, KeyPair, PublicKey, Round,
+    membership::MAX_MEMBERS, registry_api::Directive,
 };
 use axolotl_consensus::{
     Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogEntry, Message, Relays,
-    Resume, SignedHeartbeat, Terms, Validator,
+    Resume, SignedHeartbeat, Terms, Validator, Witnesses,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
     in_one_turn,
     message::Payload,
     seats::SeatRules,
 };
 use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
-use axolotl_network::{MessageToken, Network};
+use axolotl_network::{MessageToken, Network, SyncBlock};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{PoolWork, TxPool};
 use tokio::{
@@ -66,6 +66,7 @@ const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The engine's loop and all it owns.
 pub(super) struct Runner {
     validator: Validator,
+    witnesses: Witnesses,
     relays: Relays,
     deferred: DeferredRelays,
     log: ConsensusLog,
@@ -158,6 +159,7 @@ impl Runner {
             voting: false,
             regains: Some(parts.chain.logged_height()),
             forgotten: None,
+            is_held: parts.previous.is_held,
             pending: None,
             changes: Vec::new(),
             unfit: parts.previous.unfit.clone(),
@@ -173,6 +175,7 @@ impl Runner {
         });
         let runner = Self {
             validator: Validator::new(config, agent),
+            witnesses: Witnesses::default(),
             relays,
             deferred: DeferredRelays::default(),
             log: parts.log,
@@ -216,9 +219,7 @@ impl Runner {
         mut answers: mpsc::Receiver<Done>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        if let Some(certificate) = &previous.certified {
-            self.check_certified(certificate)?;
-        }
+        self.take_proofs(previous.proofs.clone())?;
         let regained = self.regain(&previous, &mut introductions, &mut answers, &shutdown);
         if regained.await?.is_break() {
             return Ok(());
@@ -257,6 +258,15 @@ impl Runner {
 
     /// Feeds the log to consensus.
     async fn replay(&mut self, previous: PreviousRun) -> Result<(), EngineError> {
+        let (start, own) = (next_start(&self.chain), self.witnesses.signed_by(&self.key));
+        for input in self
+            .verified_proofs()
+            .into_iter()
+            .chain([Input::Hold(previous.is_held)])
+        {
+            // Before its first height the validator only takes note, and has no effects.
+            self.validator.step(since(self.start), input);
+        }
         if self.unfit.is_none() {
             let amnesia = previous.decide(&self.chain).amnesia;
             if amnesia != previous.evidence.amnesia {
@@ -273,10 +283,9 @@ impl Runner {
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
         }
         let replayed = records.len();
-        let effects = self
-            .validator
-            .replay(since(self.start), next_start(&self.chain), records);
+        let effects = self.validator.replay(since(self.start), start, records);
         self.perform(effects).await?;
+        self.inputs(own).await?;
         self.tell_begin();
         self.note_seals();
         let sealed = self.validator.driver().sealed();
@@ -295,18 +304,19 @@ impl Runner {
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
-        let (mut stored, mut is_reported) = (None, false);
+        let (mut ordered, mut is_reported) = (Resume::Fetch, false);
+        let mut damaged = self.chain.damaged();
         let mut overdue = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
         loop {
             if !self.chain.lacks_state() {
                 let (head, startup) = (self.chain.head().height(), previous.decide(&self.chain));
                 match startup.resume {
                     Resume::Consensus => return Ok(ControlFlow::Continue(())),
-                    Resume::Store { certificate, bytes } if stored < Some(certificate.height) => {
-                        stored = Some(certificate.height);
-                        self.job(Job::Commit { certificate, bytes }).await?;
+                    ref step if *step == ordered => {}
+                    step => {
+                        ordered = step.clone();
+                        self.order(step).await?;
                     }
-                    _ => {}
                 }
                 let lost = startup.reached;
                 self.status
@@ -319,6 +329,7 @@ impl Runner {
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(ControlFlow::Break(())),
                 Some(introduction) = introductions.recv() => self.meet_before_replay(introduction)?,
+                _ = damaged.changed() => {}
                 done = answers.recv() => match done {
                     Some(Done::Fatal(error)) => return Err(error),
                     Some(Done::Conflict(why)) => return Err(self.conflict(why)),
@@ -327,7 +338,7 @@ impl Runner {
                 },
                 () = &mut overdue, if !self.chain.lacks_state() => {
                     overdue.set(tokio::time::sleep(IDLE));
-                    let lost = Unfitness::LostBlock(self.chain.head().height().next());
+                    let lost = Unfitness::LostBlock(Height(self.chain.head().height().0 + u64::from(!self.chain.has_lost_head())));
                     self.status.send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost)));
                     self.facts(|facts| facts.unfit = true);
                 }
@@ -335,21 +346,70 @@ impl Runner {
         }
     }
 
+    /// Has the worker take a step towards the lost blocks. It reports the new head, so nobody waits for its reply.
+    async fn order(&mut self, step: Resume) -> Result<(), EngineError> {
+        match step {
+            Resume::Store { proof, bytes } => {
+                let blocks = vec![SyncBlock {
+                    records: Vec::new(),
+                    block: bytes.into(),
+                    proof,
+                }];
+                self.job(Job::Apply {
+                    blocks,
+                    reply: oneshot::channel().0,
+                })
+                .await
+            }
+            Resume::Activate(record) => {
+                self.job(Job::Activate {
+                    record: record.into(),
+                    block: None,
+                    reply: oneshot::channel().0,
+                })
+                .await
+            }
+            Resume::Consensus | Resume::Fetch => Ok(()),
+        }
+    }
+
+    /// Keeps the registry's proofs until they can be verified, and fails if one shows a fork.
+    fn take_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
+        // A node that has recorded its conflict stays up, so that the status shows it.
+        if !matches!(self.unfit, Some(Unfitness::Conflict { .. })) {
+            proofs
+                .certificates
+                .iter()
+                .try_for_each(|one| self.check_certified(one))?;
+        }
+        self.witnesses = Witnesses::new(proofs);
+        Ok(())
+    }
+
+    fn verified_proofs(&mut self) -> Vec<Input> {
+        match self.witnesses.is_empty() {
+            true => Vec::new(),
+            false => self.chain.with_view(|view| self.witnesses.verify(view)),
+        }
+    }
+
+    async fn inputs(&mut self, inputs: Vec<Input>) -> Result<(), EngineError> {
+        for input in inputs {
+            self.input(input).await?;
+        }
+        Ok(())
+    }
+
     /// Fails if the validators in force have finalised two blocks at one height. Retired keys prove nothing.
     fn check_certified(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
-        let CommitCertificate {
-            epoch,
-            height,
-            block,
-            ..
-        } = *certificate;
+        let CommitCertificate { height, block, .. } = *certificate;
         // A damaged block proves nothing, and a failing store ends the process elsewhere.
         let stored = self.chain.block(height).ok().flatten();
         let own = stored
             .as_ref()
             .and_then(|stored| stored.proof.as_ref()?.certificate());
 
-        if own.is_some_and(|own| own.epoch == epoch && own.block != block)
+        if own.is_some_and(|own| Frontier::from(certificate).compare(&own.into()) == Gap::Fork)
             && certificate
                 .verify(&self.chain.spec().chain, &self.chain.head().validators)
                 .is_ok()
@@ -437,7 +497,10 @@ impl Runner {
             });
             let backlog = self.txpool.stats().executable;
             self.input(Input::Backlog(backlog)).await?;
-            self.input(Input::Begin(next_start(&self.chain))).await?;
+            // The start is read first: the worker may enter an epoch meanwhile, whose proofs must be verified before it begins.
+            let (start, proven) = (next_start(&self.chain), self.verified_proofs());
+            self.inputs(proven).await?;
+            self.input(Input::Begin(start)).await?;
             self.tell_begin();
             self.review_lead();
             self.follow_heavy().await?;
@@ -622,12 +685,15 @@ impl Runner {
                 }
                 self.input(Input::HighestVoteSeen(*testimony)).await
             }
-            Inbound::Certified(certificate) => {
-                self.check_certified(&certificate)?;
-                match certificate.precommit_of(&self.key) {
-                    Some(vote) => self.input(Input::OwnVoteSeen(vote)).await,
-                    None => Ok(()),
-                }
+            Inbound::Proofs(proofs) => {
+                self.take_proofs(proofs)?;
+                let mut inputs = self.witnesses.signed_by(&self.key);
+                inputs.extend(self.verified_proofs());
+                self.inputs(inputs).await
+            }
+            Inbound::Released => {
+                self.status.send_modify(|status| status.is_held = false);
+                self.input(Input::Hold(false)).await
             }
             Inbound::Ordered { order, reply } => self.on_directive(*order, reply).await,
             Inbound::LockedWanted { block, reply } => {

@@ -17,7 +17,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256, keccak256};
-use axolotl_chain::{Activated, Chain, Head, StateCopy};
+use axolotl_chain::{Activated, Chain, Execution, Head, StateCopy};
 use axolotl_common::{
     ChainParams, CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
     recovery::{Ballot, Misplaced},
@@ -610,11 +610,19 @@ impl Worker {
 
     /// Executes a block on top of the tip.
     fn execute_with(&self, bytes: &[u8], limit: &dyn TimeLimit) -> Result<ExecutedBlock, Refusal> {
+        Ok(self.execution(bytes, limit)??)
+    }
+
+    fn execution(&self, bytes: &[u8], limit: &dyn TimeLimit) -> Execution {
         let began = Instant::now();
-        let block = self.txpool.decode_block(bytes)?;
-        let executed = self.chain.execute(block, limit)?;
-        self.metrics.executed(began.elapsed());
-        Ok(executed)
+        let executed = self.chain.execute(self.txpool.decode_block(bytes)?, limit);
+        Ok(executed.inspect(|_| self.metrics.executed(began.elapsed())))
+    }
+
+    /// Takes a block that was executed on the present tip for a vote.
+    fn kept(&mut self, block: &B256) -> Option<Kept> {
+        self.rebase();
+        self.executed.remove(block)
     }
 
     /// The executed form of a block that is final: as it was executed for a vote, with the times of that, or executed now.
@@ -623,8 +631,7 @@ impl Worker {
         block: &B256,
         bytes: &[u8],
     ) -> Result<(ExecutedBlock, Option<BlockTimes>), Refusal> {
-        self.rebase();
-        match self.executed.remove(block) {
+        match self.kept(block) {
             Some(Kept { executed, times }) => Ok((executed, Some(times))),
             None => Ok((self.execute_with(bytes, &Unlimited)?, None)),
         }

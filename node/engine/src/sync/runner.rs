@@ -6,8 +6,9 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::{Height, PublicKey, certificate::CertificateError, recovery::Misplaced};
-use axolotl_ledger::{BlockError, InvalidBlock, snapshot::Progress};
+use axolotl_chain::Rejection;
+use axolotl_common::{Height, PublicKey};
+use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
     BlocksReply, Network, RequestError, SyncBlock,
     limits::{MAX_SYNC_BLOCKS, SYNC_ANSWER_TARGET_BYTES},
@@ -70,61 +71,15 @@ impl ApplyError {
     }
 }
 
-/// A fault of a block from a peer, or of this node.
+/// Why a block of a peer was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyFault {
     /// This node takes no more blocks.
     #[error("the engine has stopped")]
     Stopped,
-    /// Blocks before it are missing.
-    #[error("a gap before height {0}")]
-    Gap(Height),
-    /// A record ahead of it has no place on this chain.
-    #[error("a record ahead of block {height}: {why}")]
-    Record {
-        /// Height of the block.
-        height: Height,
-        /// Fault of the record.
-        why: Misplaced,
-    },
-    /// The record that should make it final adopts another block.
-    #[error("the record of block {0} does not adopt it")]
-    NotAdopted(Height),
-    /// The record that adopts it, or the block, has no place on this chain.
-    #[error("block {height}: {why}")]
-    Adopted {
-        /// Height of the block.
-        height: Height,
-        /// Cause.
-        why: Misplaced,
-    },
-    /// The certificate is not valid.
-    #[error("certificate of height {height}: {why}")]
-    Certificate {
-        /// Height of the block.
-        height: Height,
-        /// Fault of the certificate.
-        why: CertificateError,
-    },
-    /// The certificate is of another block.
-    #[error("block and certificate of height {0} differ")]
-    OtherBlock(Height),
-    /// The bytes are not a block.
-    #[error("block of height {height}: {why}")]
-    Undecodable {
-        /// Height by the certificate.
-        height: Height,
-        /// Cause.
-        why: Box<BlockError>,
-    },
-    /// The block is invalid.
-    #[error("block of height {height}: invalid block: {why}")]
-    Invalid {
-        /// Its height.
-        height: Height,
-        /// The rule.
-        why: Box<InvalidBlock>,
-    },
+    /// The peer is at fault.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
 }
 
 /// Reads blocks for peers.

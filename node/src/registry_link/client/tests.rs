@@ -6,8 +6,8 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, ChainId, ChainRef, Epoch, Hash, Height, Member, NodeId, ProcessId, Versions,
-    VolumeId,
+    Authorities, ChainId, ChainRef, Epoch, FrontierProofs, Hash, Height, Member, NodeId, ProcessId,
+    Versions, VolumeId,
     genesis::{AxolotlGenesis, dev_genesis},
     registry_api::{Directive, NodeState, Role, SignedDirective, StopReason},
     tokens::{TokenId, TokenKey},
@@ -117,6 +117,8 @@ async fn register(
         return problem_of(StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN);
     }
     Json(RegisterResponse {
+        proofs: FrontierProofs::default(),
+        hold: None,
         certificate: None,
         reads_archive: false,
         node_id: NodeId::numbered(1),
@@ -148,6 +150,9 @@ async fn heartbeat(
         return problem_of(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE);
     }
     Json(HealthResponse {
+        proofs: FrontierProofs::default(),
+        held: false,
+        wanted_ends: Vec::new(),
         certificate: None,
         node_id: beat.node_id,
         counted: true,
@@ -242,6 +247,7 @@ fn context() -> DirectiveContext {
 fn request() -> RegisterRequest {
     RegisterRequest {
         node_id: None,
+        epoch: None,
         is_leader: false,
         role: Role::Validator,
         volume_id: VolumeId([1; 16]),
@@ -302,6 +308,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             timestamp: None,
             damage: None,
             past_halt: None,
+            epoch_ends: Vec::new(),
             tls_expiry: None,
             proposal: None,
             pool_epoch: None,
@@ -338,6 +345,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
         match tokio::time::timeout(DEADLINE, heard.recv()).await.unwrap() {
             Some(PresenceUpdate::Registered(_)) => registered += 1,
             Some(PresenceUpdate::NewerEpoch(epoch)) => newer = epoch == Epoch(3),
+            Some(PresenceUpdate::Answered(_)) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -379,6 +387,7 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
             timestamp: None,
             damage: None,
             past_halt: None,
+            epoch_ends: Vec::new(),
             tls_expiry: None,
             proposal: None,
             pool_epoch: None,

@@ -1,16 +1,18 @@
 //! Where the block of each height lies in the log, and which blocks were dropped.
 
 use std::{
-    fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
 };
 
 use axolotl_common::{Height, Origin};
 
-use crate::files::{At, FileError, read_if_there, sync_dir, write_atomic};
+use crate::{
+    access::{Access, DataFile},
+    files::{At, FileError, read_if_there, sync_dir, write_atomic},
+};
 
 const INDEX_MAGIC: [u8; 8] = *b"AXHEIGH1";
 const INDEX_HEADER_BYTES: u64 = 8;
@@ -18,7 +20,8 @@ const INDEX_HEADER_BYTES: u64 = 8;
 /// Positions by height, in a file whose first entry is that of the block above the origin.
 #[derive(Debug)]
 pub(super) struct HeightIndex {
-    file: File,
+    file: DataFile,
+    access: Access,
     path: PathBuf,
     origin: Origin,
     top: AtomicU64,
@@ -27,17 +30,10 @@ pub(super) struct HeightIndex {
 }
 
 impl HeightIndex {
-    pub(super) fn open(path: &Path, origin: Origin) -> Result<Self, FileError> {
+    pub(super) fn open(path: &Path, origin: Origin, access: Access) -> Result<Self, FileError> {
         let created = !path.exists();
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(path)
-            .at("open", path)?;
-        let length = file.metadata().at("stat", path)?.len();
+        let file = access.open(path).at("open", path)?;
+        let length = file.len().at("stat", path)?;
         let mut magic = [0; INDEX_HEADER_BYTES as usize];
         let whole = length >= INDEX_HEADER_BYTES
             && file.read_exact_at(&mut magic, 0).is_ok()
@@ -47,7 +43,7 @@ impl HeightIndex {
             file.write_all_at(&INDEX_MAGIC, 0).at("write", path)?;
         }
         if created && let Some(dir) = path.parent() {
-            sync_dir(dir)?;
+            access.change(|| sync_dir(dir))?;
         }
         let entries = if whole {
             (length - INDEX_HEADER_BYTES) / 8
@@ -57,6 +53,7 @@ impl HeightIndex {
         let oldest_file = path.with_file_name("oldest");
         Ok(Self {
             file,
+            access,
             path: path.to_owned(),
             origin,
             top: AtomicU64::new(origin.height().0 + entries),
@@ -72,7 +69,8 @@ impl HeightIndex {
 
     /// Notes that blocks below this height are dropped; durable when it returns.
     pub(super) fn set_oldest(&self, height: Height) -> Result<(), FileError> {
-        write_atomic(&self.oldest_file, height.0.to_string().as_bytes())?;
+        self.access
+            .change(|| write_atomic(&self.oldest_file, height.0.to_string().as_bytes()))?;
         self.oldest.store(height.0, Ordering::Release);
         Ok(())
     }

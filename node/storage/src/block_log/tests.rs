@@ -6,6 +6,7 @@ use axolotl_common::{CommitCertificate, Epoch, Hash, Round};
 use super::*;
 
 const SMALL: LogOptions = LogOptions {
+    access: Access::ReadWrite,
     segment_bytes: 4 << 10,
     max_record_bytes: 2 << 10,
 };

@@ -3,12 +3,12 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    fs::File,
     io,
     os::unix::fs::FileExt,
 };
 
 use super::{BLOCK_BYTES, CHECKSUM_BYTES};
+use crate::access::DataFile;
 
 /// Blocks in memory at which readers add no more, and a writer flushes: 2 MiB, which cover 2 GiB of the store.
 const MAX_BLOCKS: usize = 512;
@@ -25,7 +25,7 @@ struct Cached {
 
 impl Checksums {
     /// Returns the checksum at a place in the file.
-    pub(super) fn get(&mut self, file: &File, place: u64) -> io::Result<[u8; CHECKSUM_BYTES]> {
+    pub(super) fn get(&mut self, file: &DataFile, place: u64) -> io::Result<[u8; CHECKSUM_BYTES]> {
         let (block, index) = split(place);
         let mut sum = [0; CHECKSUM_BYTES];
         if self.is_full() && !self.0.contains_key(&block) {
@@ -39,7 +39,7 @@ impl Checksums {
     /// Sets the checksum at a place, in memory.
     pub(super) fn set(
         &mut self,
-        file: &File,
+        file: &DataFile,
         place: u64,
         sum: [u8; CHECKSUM_BYTES],
     ) -> io::Result<()> {
@@ -62,7 +62,7 @@ impl Checksums {
             .collect()
     }
 
-    fn load(&mut self, file: &File, block: u64) -> io::Result<&mut Cached> {
+    fn load(&mut self, file: &DataFile, block: u64) -> io::Result<&mut Cached> {
         Ok(match self.0.entry(block) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {

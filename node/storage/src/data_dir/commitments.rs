@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use axolotl_common::VolumeId;
 
 use super::read_line;
-use crate::files::{At, FileError, remove_if_there, write_atomic};
+use crate::{
+    Access,
+    files::{At, FileError, remove_if_there, write_atomic},
+};
 
 const EXPECTED: &str = "expected";
 const OPTIONAL: [&str; 2] = ["consensus/kept", "records/promises"];
@@ -18,25 +21,26 @@ pub(super) fn volume_copy(dir: &Path) -> PathBuf {
 }
 
 /// Returns whether the files are all there, and belong to this volume.
-pub(super) fn check(dir: &Path, volume: VolumeId) -> Result<bool, FileError> {
+pub(super) fn check(dir: &Path, volume: VolumeId, access: Access) -> Result<bool, FileError> {
     let mut is_whole = has_segments(&dir.join("consensus"))?;
-    for name in list(dir)? {
+    for name in list(dir, access)? {
         is_whole &= dir.join(name).try_exists().at("stat", &dir.join(name))?;
     }
     if !is_whole {
-        remove_if_there(&volume_copy(dir))?;
+        access.change(|| remove_if_there(&volume_copy(dir)))?;
+        return Ok(false);
     }
     Ok(read_line(&volume_copy(dir))?.is_some_and(|text| text.parse() == Ok(volume)))
 }
 
 /// Adds the files that exist to the list, and returns it.
-pub(super) fn list(dir: &Path) -> Result<Vec<&'static str>, FileError> {
+pub(super) fn list(dir: &Path, access: Access) -> Result<Vec<&'static str>, FileError> {
     let before = read_line(&dir.join(EXPECTED))?.unwrap_or_default();
     let is_expected = |name: &&str| before.contains(name) || dir.join(name).exists();
     let names: Vec<_> = OPTIONAL.into_iter().filter(is_expected).collect();
     let text = names.join("\n");
     if text != before {
-        write_atomic(&dir.join(EXPECTED), text.as_bytes())?;
+        access.change(|| write_atomic(&dir.join(EXPECTED), text.as_bytes()))?;
     }
     Ok(names)
 }

@@ -22,6 +22,7 @@ use serde_json::Value;
 
 use super::{DataDir, DataDirError, MAX_GENESIS_BYTES, line};
 use crate::{
+    Access,
     files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic},
     genesis_file::{
         Funds, GenesisFileFault, GenesisHead, GenesisSummary, Stamp, SummaryFault, read_genesis,
@@ -195,16 +196,22 @@ impl DataDir {
         let path = self.genesis_path();
         // Taken first, so that later damage does not become part of it.
         let intact = Integrity::Intact(checksum(&path)?);
-        let head = read_genesis(&path, &self.path).map_err(|error| match error.why {
-            GenesisFileFault::File(_) | GenesisFileFault::Store(_) => error.into(),
-            // The document was good when it was stored: an operator has nothing to correct in it.
-            why => DataDirError::Damaged {
-                path: path.clone(),
-                why: why.to_string(),
-                advice: GENESIS_ADVICE,
-            },
-        })?;
+        let head =
+            read_genesis(&path, &self.access.scratch_dir(&self.path)).map_err(
+                |error| match error.why {
+                    GenesisFileFault::File(_) | GenesisFileFault::Store(_) => error.into(),
+                    // The document was good when it was stored: an operator has nothing to correct in it.
+                    why => DataDirError::Damaged {
+                        path: path.clone(),
+                        why: why.to_string(),
+                        advice: GENESIS_ADVICE,
+                    },
+                },
+            )?;
         self.check_written(path, head.document.hash())?;
+        if self.access == Access::ReadOnly {
+            return Ok(head);
+        }
         if Self::genesis_hash_in(&self.path)?.is_none() {
             // Release 6eadb4c did not write it.
             let hash = head.document.hash().to_string();

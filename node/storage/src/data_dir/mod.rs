@@ -26,11 +26,11 @@ mod commitments;
 mod genesis;
 mod identity;
 mod line;
+mod lock;
 
 use std::{
-    fs::{File, OpenOptions},
-    io::{Read, Seek, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    fs::File,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -39,11 +39,11 @@ use axolotl_common::{
     genesis::GenesisError,
     key_file::{self, KeyFileFault},
 };
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use self::identity::{KEY_FILE, read_identity, read_volume};
 use super::{
+    Access,
     files::{
         At, FileError, create_private_dir, read_if_there, remove_if_there, sync_dir, write_atomic,
     },
@@ -161,6 +161,7 @@ pub struct DataDir {
     path: PathBuf,
     /// The lock lives as long as this file is open.
     lock: File,
+    access: Access,
     key: KeyPair,
     volume_id: VolumeId,
     incarnation: u64,
@@ -188,24 +189,22 @@ impl DataDir {
     /// As [`Self::open`], and when the password is wrong.
     pub fn open_with(path: &Path, password: Option<&str>) -> Result<Self, DataDirError> {
         create_private_dir(path)?;
-        let lock = lock(path)?;
+        let lock = lock::exclusive(path)?;
         match read_line(&path.join("version"))? {
             Some(text) => check_version(path, &text)?,
             None => first_use(path, password)?,
         }
         let (key, identity) = read_identity(path, password)?;
-        let log_matches_volume = commitments::check(path, identity.volume_id)?;
+        let log_matches_volume = commitments::check(path, identity.volume_id, Access::ReadWrite)?;
 
-        let incarnation_file = path.join("incarnation");
-        let advice = "write into it a line with a number larger than all that this node ever used";
-        let last: Option<u64> = line::read(&incarnation_file, advice)?;
-        let incarnation = last.unwrap_or_default().saturating_add(1);
-        line::write(&incarnation_file, &incarnation.to_string())?;
+        let incarnation = last_incarnation(path)?.saturating_add(1);
+        line::write(&path.join("incarnation"), &incarnation.to_string())?;
         let label = Self::label_in(path)?;
         let was_stopped = remove_if_there(&path.join("stopped"))?;
         Ok(Self {
             path: path.to_owned(),
             lock,
+            access: Access::ReadWrite,
             key,
             volume_id: identity.volume_id,
             incarnation,
@@ -215,27 +214,44 @@ impl DataDir {
         })
     }
 
-    /// Locks a directory whose key is destroyed or damaged, so that a tool can read its blocks. It gets an identity that no epoch names.
+    /// Locks the directory of a stopped node against a start, and changes nothing in it.
     ///
     /// # Errors
-    /// When another process has it, or a newer program wrote it.
-    pub fn open_without_key(path: &Path) -> Result<Self, DataDirError> {
-        let lock = lock(path)?;
+    /// As [`Self::open_with`].
+    pub fn inspect(path: &Path, password: Option<&str>) -> Result<Self, DataDirError> {
+        let anonymous = Self::inspect_without_key(path)?;
+        check_version(path, &read_line(&path.join("version"))?.unwrap_or_default())?;
+        let (key, VolumeIdentity { volume_id, .. }) = read_identity(path, password)?;
+        Ok(Self {
+            key,
+            volume_id,
+            incarnation: last_incarnation(path)?,
+            label: Self::label_in(path)?,
+            log_matches_volume: commitments::check(path, volume_id, Access::ReadOnly)?,
+            ..anonymous
+        })
+    }
+
+    /// As [`Self::inspect`], where the key is destroyed or damaged. The directory gets an identity that no epoch names.
+    ///
+    /// # Errors
+    /// When a node uses it, or a newer program wrote it.
+    pub fn inspect_without_key(path: &Path) -> Result<Self, DataDirError> {
+        let lock = lock::shared(path)?;
         let version = read_line(&path.join("version"))?.unwrap_or_default();
         if let Err(newer @ DataDirError::Newer { .. }) = check_version(path, &version) {
             return Err(newer);
         }
-        let volume_id = VolumeId::generate();
-        let log_matches_volume = commitments::check(path, volume_id)?;
         Ok(Self {
             path: path.to_owned(),
             lock,
+            access: Access::ReadOnly,
             key: KeyPair::generate(),
-            volume_id,
+            volume_id: VolumeId::generate(),
             incarnation: 0,
             label: None,
             was_stopped: false,
-            log_matches_volume,
+            log_matches_volume: false,
         })
     }
 
@@ -273,7 +289,7 @@ impl DataDir {
         old: Option<&str>,
         new: Option<&str>,
     ) -> Result<VolumeIdentity, DataDirError> {
-        let _lock = lock(path)?;
+        let _lock = lock::exclusive(path)?;
         let (key, identity) = read_identity(path, old)?;
         write_atomic(&path.join(KEY_FILE), key_file::write(&key, new).as_bytes())?;
         Ok(identity)
@@ -320,7 +336,7 @@ impl DataDir {
     /// # Errors
     /// When the note cannot be written.
     pub fn note_commitments(&self) -> Result<(), DataDirError> {
-        Ok(commitments::list(&self.path).map(drop)?)
+        Ok(commitments::list(&self.path, self.access).map(drop)?)
     }
 
     /// Returns whether the last run ended with a clean exit.
@@ -457,37 +473,9 @@ fn record_path(dir: &Path, name: &str) -> Result<PathBuf, DataDirError> {
     }
 }
 
-fn lock(dir: &Path) -> Result<File, DataDirError> {
-    let path = dir.join("lock");
-    let mut file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(&path)
-        .at("open", &path)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => {}
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            let mut pid = String::new();
-            let read = file.take(32).read_to_string(&mut pid);
-            let pid = match (read, pid.trim()) {
-                (Ok(_), digits) if !digits.is_empty() => digits.to_owned(),
-                _ => "(unknown)".to_owned(),
-            };
-            return Err(DataDirError::Locked {
-                path: dir.to_owned(),
-                pid,
-            });
-        }
-        Err(e) => Err(std::io::Error::from(e)).at("lock", &path)?,
-    }
-    file.set_len(0)
-        .and_then(|()| file.rewind())
-        .and_then(|()| writeln!(file, "{}", std::process::id()))
-        .at("write", &path)?;
-    Ok(file)
+fn last_incarnation(dir: &Path) -> Result<u64, DataDirError> {
+    let advice = "write into it a line with a number larger than all that this node ever used";
+    Ok(line::read(&dir.join("incarnation"), advice)?.unwrap_or_default())
 }
 
 fn check_version(dir: &Path, text: &str) -> Result<(), DataDirError> {

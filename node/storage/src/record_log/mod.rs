@@ -35,7 +35,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::files::{At, FileError, create_private_dir, sync_dir};
+use super::{
+    access::{Access, DataFile},
+    files::{At, FileError, sync_dir},
+};
 
 mod reader;
 mod segment;
@@ -55,13 +58,15 @@ const KEPT_BUFFER_BYTES: usize = 256 << 10;
 /// A sync that takes this long is logged. A leader syncs the last block and its proposal within the propose timeout, 600 ms by default.
 const SLOW_SYNC: Duration = Duration::from_millis(200);
 
-/// Sizes of a log.
+/// How a log is opened.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
     /// A segment that would grow beyond this is closed and a new one started.
     pub segment_bytes: u64,
     /// Largest payload of a record.
     pub max_record_bytes: usize,
+    /// Whether writes reach the disk.
+    pub access: Access,
 }
 
 /// An error of an operation on the log.
@@ -141,7 +146,7 @@ pub struct RecordLog {
     options: LogOptions,
     reader: LogReader,
     active: Arc<Segment>,
-    file: Arc<File>,
+    file: Arc<DataFile>,
     /// Position up to which everything is on disk.
     durable: u64,
     /// Records that are not written yet.
@@ -163,7 +168,7 @@ impl RecordLog {
         scan_from: u64,
         visit: &mut dyn FnMut(Record),
     ) -> Result<(Self, OpenReport), LogError> {
-        create_private_dir(dir)?;
+        options.access.create_dir(dir)?;
         let mut segments = list_segments(dir)?;
         let mut report = OpenReport::default();
         let first = SEGMENT_HEADER_BYTES;
@@ -194,7 +199,7 @@ impl RecordLog {
                     Step::Unreadable { from } => {
                         if last && !was_durable(&file, segment, from, options.max_record_bytes)? {
                             report.cut = Some(segment.stretch(from, segment.len()));
-                            cut(segment, from)?;
+                            cut(segment, from, options.access)?;
                             break;
                         }
                         let next = find_record(&file, segment, from + 1, options.max_record_bytes)?;
@@ -206,9 +211,9 @@ impl RecordLog {
         }
         let newest = match segments.values().next_back() {
             Some(segment) if segment.salt.is_some() => Arc::clone(segment),
-            other => create_segment(dir, other.map_or(0, |s| s.end()))?,
+            other => create_segment(dir, other.map_or(0, |s| s.end()), options.access)?,
         };
-        let (active, file) = open_for_writing(&newest)?;
+        let (active, file) = open_for_writing(&newest, options.access)?;
         file.sync_data().at("sync", &active.path)?;
         segments.insert(active.base, Arc::clone(&active));
         let log = Self {
@@ -273,7 +278,8 @@ impl RecordLog {
         let total = RECORD_HEADER_BYTES + bytes as u64;
         let used = self.active.len() + self.buffer.len() as u64;
         if used > SEGMENT_HEADER_BYTES && used + total > self.options.segment_bytes {
-            self.rotate()?;
+            self.sync()?;
+            self.begin_segment(self.active.end())?;
         }
         let salt = self.active.salt.unwrap_or_default();
         let start = self.buffer.len();
@@ -346,7 +352,7 @@ impl RecordLog {
             .into_iter()
             .filter(|segment| segment.end() <= position && segment.base != self.active.base)
             .collect();
-        if old.is_empty() {
+        if old.is_empty() || self.options.access == Access::ReadOnly {
             return Ok(());
         }
         for segment in &old {
@@ -357,10 +363,23 @@ impl RecordLog {
         Ok(sync_dir(&self.dir)?)
     }
 
-    fn rotate(&mut self) -> Result<(), LogError> {
+    /// Continues at `position` if the log has lost its tail up to there; the gap reads as damage. A checkpoint or an index may still
+    /// name the lost positions, so new records must not reuse them.
+    ///
+    /// # Errors
+    /// Every error is final.
+    pub fn skip_to(&mut self, position: u64) -> Result<(), LogError> {
         self.sync()?;
-        let next = create_segment(&self.dir, self.active.end())
-            .and_then(|segment| open_for_writing(&segment));
+        if position > self.end() {
+            self.begin_segment(position)?;
+        }
+        Ok(())
+    }
+
+    fn begin_segment(&mut self, base: u64) -> Result<(), LogError> {
+        let access = self.options.access;
+        let next = create_segment(&self.dir, base, access)
+            .and_then(|segment| open_for_writing(&segment, access));
         let (segment, file) = match next {
             Ok(next) => next,
             Err(e) => return Err(self.refuse(e)),
@@ -369,8 +388,13 @@ impl RecordLog {
             base: self.active.base,
             path: self.active.path.clone(),
             salt: self.active.salt,
-            len: AtomicU64::new(self.active.len()),
-            file: None,
+            len: AtomicU64::new(base - self.active.base),
+            // Records in an overlay would be lost with its handle.
+            file: self
+                .active
+                .file
+                .clone()
+                .filter(|_| access == Access::ReadOnly),
         });
         let mut segments = write_lock(&self.reader.segments);
         segments.insert(closed.base, closed);
@@ -389,7 +413,7 @@ impl RecordLog {
     /// When the segment cannot be opened.
     pub fn break_writes(&mut self) -> Result<(), LogError> {
         let file = File::open(&self.active.path).at("open", &self.active.path)?;
-        self.file = Arc::new(file);
+        self.file = Arc::new(DataFile::Direct(file));
         Ok(())
     }
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fs::File,
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
 };
@@ -13,6 +12,7 @@ use super::{
         SEGMENT_HEADER_BYTES, Segment, Step, after, find_record, list_segments, read_record, step,
     },
 };
+use crate::access::DataFile;
 
 /// Reads a log, also while it is written.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ pub enum Item {
 /// Iterator over the records of a log.
 pub struct Records {
     segments: VecDeque<Arc<Segment>>,
-    current: Option<(Arc<Segment>, Arc<File>, u64)>,
+    current: Option<(Arc<Segment>, Arc<DataFile>, u64)>,
     from: u64,
     max_record_bytes: usize,
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -15,7 +15,10 @@ use std::{
 use axolotl_common::crypto::random_bytes;
 
 use super::{LogError, Stretch};
-use crate::files::{At, FileError, write_atomic};
+use crate::{
+    access::{Access, DataFile},
+    files::{At, FileError, write_atomic},
+};
 
 const MAGIC: [u8; 8] = *b"AXLOTLG1";
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 32;
@@ -33,14 +36,17 @@ pub(super) struct Segment {
     /// Length of the valid part of the file.
     pub(super) len: AtomicU64,
     /// Open for the segment that is written; the others are opened for each read.
-    pub(super) file: Option<Arc<File>>,
+    pub(super) file: Option<Arc<DataFile>>,
 }
 
 impl Segment {
-    pub(super) fn open(&self) -> Result<Arc<File>, FileError> {
+    pub(super) fn open(&self) -> Result<Arc<DataFile>, FileError> {
         match &self.file {
             Some(file) => Ok(Arc::clone(file)),
-            None => File::open(&self.path).map(Arc::new).at("open", &self.path),
+            None => File::open(&self.path)
+                .map(DataFile::Direct)
+                .map(Arc::new)
+                .at("open", &self.path),
         }
     }
 
@@ -95,7 +101,7 @@ pub(super) fn le64(bytes: &[u8]) -> u64 {
 
 /// Reads the record at `offset` of a segment. The inner error says why there is none.
 pub(super) fn read_record(
-    file: &File,
+    file: &DataFile,
     segment: &Segment,
     offset: u64,
     max_record_bytes: usize,
@@ -148,7 +154,7 @@ pub(super) fn short_read<T>(
 
 /// Offset of the first readable record at or behind `from`.
 pub(super) fn find_record(
-    file: &File,
+    file: &DataFile,
     segment: &Segment,
     from: u64,
     max_record_bytes: usize,
@@ -183,7 +189,7 @@ pub(super) enum Step {
 }
 
 pub(super) fn step(
-    file: &File,
+    file: &DataFile,
     segment: &Segment,
     offset: u64,
     max_record_bytes: usize,
@@ -205,7 +211,7 @@ pub(super) fn after(offset: u64, payload: &[u8]) -> u64 {
 
 /// Returns whether a record behind `from` shows that the bytes at `from` were on disk.
 pub(super) fn was_durable(
-    file: &File,
+    file: &DataFile,
     segment: &Segment,
     from: u64,
     max_record_bytes: usize,
@@ -223,13 +229,15 @@ pub(super) fn was_durable(
     Ok(false)
 }
 
-pub(super) fn cut(segment: &Segment, at: u64) -> Result<(), FileError> {
-    let file = OpenOptions::new()
-        .write(true)
-        .open(&segment.path)
-        .at("open", &segment.path)?;
-    file.set_len(at).at("cut", &segment.path)?;
-    file.sync_all().at("sync", &segment.path)?;
+pub(super) fn cut(segment: &Segment, at: u64, access: Access) -> Result<(), FileError> {
+    access.change(|| {
+        let file = OpenOptions::new()
+            .write(true)
+            .open(&segment.path)
+            .at("open", &segment.path)?;
+        file.set_len(at).at("cut", &segment.path)?;
+        file.sync_all().at("sync", &segment.path)
+    })?;
     segment.len.store(at, Ordering::Release);
     Ok(())
 }
@@ -238,7 +246,11 @@ pub(super) fn segment_path(dir: &Path, base: u64) -> PathBuf {
     dir.join(format!("{base:020}.{EXTENSION}"))
 }
 
-pub(super) fn create_segment(dir: &Path, base: u64) -> Result<Arc<Segment>, FileError> {
+pub(super) fn create_segment(
+    dir: &Path,
+    base: u64,
+    access: Access,
+) -> Result<Arc<Segment>, FileError> {
     let salt = u64::from_le_bytes(random_bytes());
     let mut header = [0; SEGMENT_HEADER_BYTES as usize];
     header[..8].copy_from_slice(&MAGIC);
@@ -247,7 +259,7 @@ pub(super) fn create_segment(dir: &Path, base: u64) -> Result<Arc<Segment>, File
     let crc = crc32c::crc32c(&header[..24]);
     header[24..28].copy_from_slice(&crc.to_le_bytes());
     let path = segment_path(dir, base);
-    write_atomic(&path, &header)?;
+    access.change(|| write_atomic(&path, &header))?;
     Ok(Arc::new(Segment {
         base,
         path,
@@ -257,11 +269,11 @@ pub(super) fn create_segment(dir: &Path, base: u64) -> Result<Arc<Segment>, File
     }))
 }
 
-pub(super) fn open_for_writing(segment: &Segment) -> Result<(Arc<Segment>, Arc<File>), FileError> {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .mode(0o600)
+pub(super) fn open_for_writing(
+    segment: &Segment,
+    access: Access,
+) -> Result<(Arc<Segment>, Arc<DataFile>), FileError> {
+    let file = access
         .open(&segment.path)
         .map(Arc::new)
         .at("open", &segment.path)?;
@@ -277,6 +289,9 @@ pub(super) fn open_for_writing(segment: &Segment) -> Result<(Arc<Segment>, Arc<F
 
 pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, FileError> {
     let mut segments = BTreeMap::new();
+    if !dir.try_exists().at("stat", dir)? {
+        return Ok(segments);
+    }
     for entry in fs::read_dir(dir).at("read directory", dir)? {
         let path = entry.at("read directory", dir)?.path();
         let base = path

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 const OPTIONS: LogOptions = LogOptions {
+    access: Access::ReadWrite,
     segment_bytes: 4 << 10,
     max_record_bytes: 1 << 10,
 };

@@ -135,7 +135,7 @@ impl Base {
     /// # Errors
     /// When the store fails.
     pub fn epoch_blocks(&self, after: u64, most: usize) -> Result<Vec<u64>, StoreError> {
-        let range = self.epochs.range(after.saturating_add(1)..);
+        let range = self.epochs.range(after.saturating_add(1)..=self.height());
         let range = range.map_err(|e| self.failed(e))?.take(most);
         let heights = range.map(|entry| entry.map(|(height, _)| height.value()));
         heights

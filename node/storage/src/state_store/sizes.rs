@@ -5,7 +5,7 @@ use std::path::Path;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableHandle};
 
 use super::{StoreError, StoreFile};
-use crate::{checked_file::CopyOnWrite, schema::TRANSACTIONS};
+use crate::{Access, checked_file::CheckedFile, schema::TRANSACTIONS};
 
 /// Each page is read once, so a larger cache would not help.
 const CACHE_BYTES: usize = 1 << 20;
@@ -30,10 +30,11 @@ impl TableSize {
 
 /// Reads every table, and changes nothing.
 pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StoreError> {
-    let opened = CopyOnWrite::open(path).map_err(|source| StoreError::Database {
-        path: path.to_owned(),
-        source: source.into(),
-    })?;
+    let opened =
+        CheckedFile::open(path, Access::ReadOnly).map_err(|source| StoreError::Database {
+            path: path.to_owned(),
+            source: source.into(),
+        })?;
     let file = StoreFile {
         path: path.to_owned(),
         found: opened.found(),
@@ -41,7 +42,7 @@ pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StoreError> {
     measure(opened).map_err(|error| file.failed(error))
 }
 
-fn measure(file: CopyOnWrite) -> Result<Vec<TableSize>, redb::Error> {
+fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
         .create_with_backend(file)?;

@@ -328,7 +328,7 @@ fn no_byte_of_a_small_table_can_be_changed_or_cut() {
     let written: Vec<u8> = (0..2 * BLOCK).map(|n| (n % 251) as u8).collect();
     // It declares no length, so that the checks of the blocks have to find each cut.
     let header = &[&[0; 32], &written[32..320]].concat()[..];
-    let file = CheckedFile::open(&path).unwrap();
+    let file = CheckedFile::open(&path, Access::ReadWrite).unwrap();
     file.write(0, header).unwrap();
     file.write(BLOCK as u64, &written).unwrap();
     file.sync_data().unwrap();
@@ -337,7 +337,7 @@ fn no_byte_of_a_small_table_can_be_changed_or_cut() {
     let is_refused = |bytes: &[u8], how: &str| {
         raw.set_len(bytes.len() as u64).unwrap();
         raw.write_all_at(bytes, 0).unwrap();
-        let file = CheckedFile::open(&path).unwrap();
+        let file = CheckedFile::open(&path, Access::ReadWrite).unwrap();
         for (offset, expected) in [(0, header), (BLOCK as u64, &written)] {
             let mut read = vec![0; expected.len()];
             if file.read(offset, &mut read).is_err() {

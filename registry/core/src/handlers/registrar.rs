@@ -6,7 +6,7 @@ use axolotl_common::{
     membership::MAX_MEMBERS,
     registry_api::{
         HealthResponse, Heartbeat, RefusalProof, RegisterRequest, RegisterResponse,
-        refusal_sign_bytes,
+        hold_sign_bytes, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -14,6 +14,7 @@ use axolotl_common::{
 use super::{heartbeats, misconduct, records::Records, registration, registration::Caller};
 use crate::{
     fleet::START_GRACE,
+    frontier,
     nodes::Node,
     observe::forming,
     state::State,
@@ -119,7 +120,7 @@ impl Registrar<'_> {
         if registered.news {
             self.out.push(Effect::NotifyStreams);
         }
-        self.register_response(&label, &registered.welcome)
+        self.register_response(&label, &registered.welcome, request)
     }
 
     /// Returns the signed refusal of a process whose key another one has.
@@ -139,18 +140,23 @@ impl Registrar<'_> {
         let chain_id = chain.document.chain().id.0;
         let notice = refusal_sign_bytes(chain_id, key, &request.process);
         CallError::OtherProcess {
-            proof: Box::new(RefusalProof {
-                signature: self.settings.authority.sign(&notice),
-                appointment: self.settings.appointment.clone(),
-            }),
+            proof: self.signed(&notice),
             refusal,
         }
+    }
+
+    fn signed(&self, notice: &[u8]) -> Box<RefusalProof> {
+        Box::new(RefusalProof {
+            signature: self.settings.authority.sign(notice),
+            appointment: self.settings.appointment.clone(),
+        })
     }
 
     fn register_response(
         &self,
         label: &NodeId,
         welcome: &Welcome,
+        request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
         let node = self
             .state
@@ -176,11 +182,29 @@ impl Registrar<'_> {
             k => format!("{welcome}; waiting for {k} more nodes"),
         };
         let chain = self.state.membership.chain();
+        let (state, key) = (&*self.state, &node.record.public_key);
+        let is_held = request
+            .epoch
+            .is_some_and(|epoch| frontier::holds(state, epoch));
+        let own = chain
+            .filter(|_| request.epoch.is_none())
+            .and_then(|chain| state.certificates.signed_by(chain, key));
         Ok(RegisterResponse {
             node_id: label.clone(),
             role: self.state.role(&node.record),
-            certificate: self.state.certified().cloned().map(Box::new),
-            reads_archive: self.state.finality.reads_archive(self.out.at.now),
+            certificate: own.or(state.certified()).cloned().map(Box::new),
+            proofs: request
+                .epoch
+                .map(|epoch| frontier::proofs_for(state, key, epoch))
+                .unwrap_or_default(),
+            hold: chain.filter(|_| is_held).map(|chain| {
+                self.signed(&hold_sign_bytes(
+                    chain.document.chain().id.0,
+                    key,
+                    &request.process,
+                ))
+            }),
+            reads_archive: state.archives.is_awaited(self.out.at.now),
             genesis: chain.map(|chain| chain.document.value().clone()),
             genesis_hash: chain
                 .filter(|chain| !chain.document.has_alloc())
@@ -248,6 +272,7 @@ impl Registrar<'_> {
             .by_key(&signed.key)
             .is_some_and(Node::has_lost_data);
         let certificate = beat.certificate.take().map(|boxed| *boxed);
+        let ends = std::mem::take(&mut beat.epoch_ends);
         let past_halt = beat.past_halt.take();
         let (data_lost, archive) = (beat.data_lost, beat.archive);
         heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, beat)?;
@@ -258,7 +283,9 @@ impl Registrar<'_> {
             .map(|node| &node.record);
         if let Some(record) = record.filter(|record| self.state.is_trusted(record)) {
             if let Some(chain) = self.state.membership.chain() {
-                self.state.finality.reported(chain, certificate, self.out);
+                self.state
+                    .certificates
+                    .heartbeat(chain, signed.key, certificate, ends, self.out);
             }
             if let Some(halt) = past_halt {
                 self.state.progress.note_past(&halt, self.out);
@@ -287,6 +314,9 @@ impl Registrar<'_> {
             records.approved(&signed.key, record, &approvals);
         }
         records.follow_epochs();
+        if let Some(chain) = self.state.membership.chain() {
+            self.state.certificates.review(chain);
+        }
         // The plan may be waiting for this report.
         self.out.push(Effect::Replan);
         self.health(&label, true)

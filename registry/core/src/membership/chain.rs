@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Authorities, ChainParams, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule, Hash, Height,
-    Member, NodeId, ParamsChange, ParamsSchedule, PublicKey, SignedRecord, ValidatorSet, VolumeId,
+    Authorities, ChainParams, CommitCertificate, Epoch, EpochRecord, Fork, ForkChange,
+    ForkSchedule, Hash, Height, Member, NodeId, ParamsChange, ParamsSchedule, PublicKey,
+    SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
@@ -60,6 +61,7 @@ pub struct Chain {
     bases: BTreeSet<(Height, Hash)>,
     /// Validators of the epoch in force.
     pub validators: ValidatorSet,
+    timeline: Epoch,
     /// Forks that the records up to the epoch in force activate.
     pub forks: ForkSchedule,
     /// Parameters that the genesis and those records set.
@@ -116,6 +118,7 @@ impl Chain {
             params_epoch: None,
             params_version: 0,
             has_all_records: true,
+            timeline: Epoch(0),
             document,
             records: [(record.record.number, record)].into(),
             validators,
@@ -157,6 +160,11 @@ impl Chain {
             .succession()
             .map(|record| (record.succeeds, record.number))
             .collect();
+        let mut records = self.records.range(..=self.validators.epoch());
+        let loss = records.rfind(|(_, signed)| {
+            matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
+        });
+        self.timeline = loss.map(|(number, _)| *number).unwrap_or_default();
         self.tenures = Tenures::of(self.succession());
         self.forks = self.forks_in_force();
         (self.params, self.params_epoch) = self.params_in_force();
@@ -399,13 +407,29 @@ impl Chain {
         records.find(|signed| signed.record.kind.stands_alone() && !signed.signature.is_missing())
     }
 
+    /// Returns the ended epochs from one on, each with the record that succeeded it.
+    pub(crate) fn ended_since(
+        &self,
+        epoch: Epoch,
+    ) -> impl Iterator<Item = (&ValidatorSet, &SignedRecord)> {
+        self.sets.range(epoch..).filter_map(|(_, set)| {
+            Some((
+                set,
+                self.records.get(self.successors.get(&set.record_hash())?)?,
+            ))
+        })
+    }
+
+    /// Whether a quorum of a certificate's own epoch has signed it, even if that epoch has ended.
+    pub(crate) fn is_certified(&self, certificate: &CommitCertificate) -> bool {
+        self.sets
+            .get(&certificate.epoch)
+            .is_some_and(|set| certificate.verify(&self.document.chain(), set).is_ok())
+    }
+
     /// Returns the last epoch that began with an accepted loss; 0 without any.
     pub fn timeline(&self) -> Epoch {
-        let mut records = self.records.range(..=self.validators.epoch());
-        let found = records.rfind(|(_, signed)| {
-            matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
-        });
-        found.map(|(number, _)| *number).unwrap_or_default()
+        self.timeline
     }
 
     /// Whether a recovery brought the epoch in force, and that epoch has finalised nothing up to `head`.
@@ -544,7 +568,7 @@ impl Chain {
     }
 
     /// Returns how many validators must report something before it counts as true: one more than may lie.
-    fn enough(&self, n: usize) -> usize {
+    pub(crate) fn enough(&self, n: usize) -> usize {
         self.validators.rule().byzantine_faults(n) + 1
     }
 

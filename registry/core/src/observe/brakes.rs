@@ -13,7 +13,10 @@ pub(crate) fn brakes(state: &State, fence: Option<Fence>, now: Now) -> Vec<Brake
     let fleet = &state.fleet;
     let fence = fence.or_else(|| fences::other_chain(state));
     // Validators reject a restored store until its take-over, for which they must run.
-    let fenced = if state.provenance.is_unconfirmed() && state.holds_lease(now) {
+    // Nodes must also run to be compared with the archive.
+    let may_restart =
+        state.provenance.is_unconfirmed() || fence.as_ref().is_some_and(Fence::needs_restore);
+    let fenced = if may_restart && state.holds_lease(now) {
         Some(Brake::Unconfirmed(fence.unwrap_or(Fence::TakeOverNeeded)))
     } else {
         fence.map(Brake::Fenced)

@@ -3,8 +3,8 @@
 use axolotl_common::{Member, NodeId};
 
 use crate::{
-    Now, membership::chain::ChainReport, mutant, planner::permits::Brake, recovery::Recovery,
-    state::State, types::reason::Fence,
+    Now, frontier, membership::chain::ChainReport, mutant, planner::permits::Brake,
+    recovery::Recovery, state::State, types::reason::Fence,
 };
 
 /// Returns the heads and epochs of nodes that report in time.
@@ -50,11 +50,12 @@ pub(crate) fn no_contact(state: &State) -> Option<Brake> {
     (have < needed).then_some(Brake::Contact { have, needed })
 }
 
-/// Returns why the registry must not act on nodes or validators, if so: its store is older than the
+/// Returns why the registry must not act on nodes or validators, if so: its archive contradicts the site, its store is older than the
 /// chain, the validators refuse it, or another registry may hold the lease.
 pub(crate) fn fence(state: &State, recovery: &Recovery, now: Now) -> Option<Fence> {
     let refused = || recovery.refused(&state.membership.chain()?.validators);
-    outdated(state, now)
+    frontier::fence(state, now)
+        .or_else(|| outdated(state, now))
         .or_else(refused)
         .or_else(|| state.lapsed(now))
 }

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     Now,
     fleet::lifecycle::Managed,
+    frontier,
     planner::{
         desired::{Desired, Wish},
         observed::{Condition, Forming, Observed, PendingChange, Place, Seat, Stage},
@@ -189,7 +190,7 @@ pub(crate) fn seen_with<'a>(
             .filter(is_unfit)
             .map(|seat| seat.member.node_id.clone())
             .collect(),
-        certified: state.certified(),
+        frontier: frontier::highest(state),
         epochs: chain.epochs(),
         nodes,
         trust: state.rules.trust,

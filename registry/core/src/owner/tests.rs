@@ -15,7 +15,7 @@ mod stops;
 use std::time::Duration;
 
 use axolotl_common::{
-    KeyPair, Versions, VolumeId,
+    KeyPair, ProcessId, Versions, VolumeId,
     genesis::{GenesisTemplate, Timing, chain_config},
     registry_api::{Role, RuntimeInfo},
 };
@@ -143,6 +143,7 @@ impl<'a> Life<'a> {
             incarnation: 1,
             process: ProcessId([i; 16]),
             genesis_hash: None,
+            epoch: None,
             addresses: vec![format!("/dns4/node{i}/tcp/50051")],
             http_url: format!("http://node{i}:8080"),
             rpc_url: format!("http://node{i}:8545"),

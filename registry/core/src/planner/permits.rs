@@ -99,7 +99,7 @@ pub enum Brake {
     FirstBlock,
     /// A zone is reserved, and may go at any moment.
     Maintenance,
-    /// The store was restored or adopted. The fence provides the code.
+    /// The store was restored or adopted, or the archive contradicts the site. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Unconfirmed(Fence),

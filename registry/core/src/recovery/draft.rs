@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{
-    Epoch, EpochRecord, Hash, Height, Member, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Frontier, Gap, Hash, Height, Member, PublicKey, ValidatorSet,
     membership::{MAX_DRAFT_BYTES, RecordKind},
     owners::{Ownership, placeholder},
     recovery::{
@@ -115,10 +115,17 @@ pub(super) fn check_base(
     (base, hash): (Height, Hash),
 ) -> Result<(), Lack> {
     match seen
-        .certified
+        .frontier
         .filter(|_| !intent.forced && !mutant!(RecoveredBelowCertificate))
     {
-        Some(one) if one.is_beyond(epoch, base) || (one.height == base && one.block != hash) => {
+        Some(one)
+            if one.compare(&Frontier {
+                epoch,
+                height: base,
+                hash: Some(hash),
+                ..one
+            }) != Gap::None =>
+        {
             Err(Lack::FinalBlocks {
                 certified: one.height,
                 base,

@@ -11,7 +11,7 @@ use axolotl_common::{
 };
 
 use super::{
-    Change, Epochs, MEET_AGAIN, REPORT_SHOWN, Seen, Step,
+    Advice, Change, Epochs, MEET_AGAIN, REPORT_SHOWN, Seen, Step,
     answers::{AnswerFault, Answers},
     draft::{self, Reached},
     lease::Lease,
@@ -304,9 +304,19 @@ impl Recovery {
     /// Returns the next step of the recovery itself.
     fn advance(&mut self, seen: &Seen<'_>, now: Now) -> Step {
         if let Some(fence) = &seen.fence {
-            if self.is_open() {
-                let why = Summary::Fenced(fence.clone());
-                self.show(seen, RecoveryPhase::Waiting, &why);
+            let is_halted = seen
+                .epochs
+                .governing()
+                .is_some_and(|set| self.alive(seen, set) < set.quorum());
+            if self.is_open() || (is_halted && fence.needs_restore()) {
+                self.show(
+                    seen,
+                    RecoveryPhase::Waiting,
+                    &Summary::Fenced(fence.clone()),
+                );
+            }
+            if fence.needs_restore() {
+                self.advise(Advice::Restore);
             }
             return Step::Rest;
         }

@@ -41,8 +41,8 @@ use axolotl_common::FaultModel;
 use axolotl_common::membership::RecordKind;
 use axolotl_common::recovery::is_binding;
 use axolotl_common::{
-    Authorities, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, Height, Member, NodeId,
-    Origin, PublicKey, SignedRecord, ValidatorSet,
+    Authorities, ChainRef, Epoch, EpochRecord, Frontier, Hash, Height, Member, NodeId, Origin,
+    PublicKey, SignedRecord, ValidatorSet,
     recovery::{Acknowledgement, Ballot, Sets, SignedStatement},
     registry_api::Directive,
 };
@@ -163,8 +163,8 @@ pub struct Seen<'a> {
     pub nodes: BTreeMap<PublicKey, Facts>,
     /// Validators that answer, and must not vote.
     pub unfit: Vec<NodeId>,
-    /// Certificate of the highest block that is known to be final.
-    pub certified: Option<&'a CommitCertificate>,
+    /// The highest position that the chain is known to have reached.
+    pub frontier: Option<Frontier>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// How far survivors are trusted.

@@ -51,7 +51,7 @@ impl Recovery {
         });
     }
 
-    fn advise(&mut self, advice: Advice) {
+    pub(super) fn advise(&mut self, advice: Advice) {
         if let Some(shown) = &mut self.shown {
             shown.advice = Some((&advice).into());
         }
@@ -79,7 +79,7 @@ impl Recovery {
 
     /// Shows unfit validators as the cause, if a forced recovery is impossible or would lose blocks that a backup may have.
     pub(super) fn show_unfit(&mut self, seen: &Seen<'_>, set: &ValidatorSet) -> bool {
-        let certified = seen.certified.map(|certificate| certificate.height);
+        let certified = seen.frontier.map(|frontier| frontier.height);
         let survivors = set
             .members()
             .iter()
@@ -127,7 +127,10 @@ impl Recovery {
         if !intent.forced && self.show_unfit(seen, set) {
             return;
         }
-        if let Some(missing) = self.too_few(seen, set) {
+        let lacks_nodes = matches!(lack, Lack::Replacements { .. } | Lack::Voting { .. });
+        if let Some(missing) = self.too_few(seen, set)
+            && !(intent.forced && lacks_nodes)
+        {
             self.show_missing(seen, &missing);
             return;
         }
@@ -140,7 +143,7 @@ impl Recovery {
             Some(Objection { node, why })
         });
         let vetoes = vetoes.collect();
-        let lacks_nodes = matches!(lack, Lack::Replacements { .. } | Lack::Voting { .. });
+
         let why = Summary::Lacking { lack, vetoes };
         if lacks_nodes && !seen.expects_nodes {
             self.show(seen, RecoveryPhase::Waiting, &why);

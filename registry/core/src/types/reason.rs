@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use axolotl_common::{Epoch, Hash, NodeId, registry_api::Notice};
+use axolotl_common::{Epoch, Hash, Height, NodeId, registry_api::Notice};
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
@@ -221,7 +221,7 @@ impl fmt::Display for Reason {
             Self::CrashLoop => f.write_str("crashed three times within a minute"),
             Self::Unfit { why } => write!(f, "unfit to vote: {why}"),
             Self::Hung => f.write_str("its disk or consensus thread is hung"),
-Self::VotesMissing => f.write_str("its votes do not reach the other validators"),
+            Self::VotesMissing => f.write_str("its votes do not reach the other validators"),
             Self::Equivocated => f.write_str("it signed two conflicting messages"),
             Self::NotVotingYet => f.write_str("not voting yet"),
             Self::Syncing => f.write_str("syncing blocks"),
@@ -272,11 +272,30 @@ pub enum Fence {
     },
     /// The store was restored or adopted, and may be older than the chain.
     TakeOverNeeded,
+    /// The archive has an epoch that no node of this site has reached.
+    OldCopy {
+        /// That epoch.
+        epoch: Epoch,
+        /// Its timeline, if that is later too.
+        timeline: Option<Epoch>,
+    },
+    /// The nodes and the archive have different blocks.
+    Forked {
+        /// A height at which they differ.
+        height: Height,
+    },
 }
 
 /// For macOS and Windows, where the program does not run.
 const WIPE_WITH_DOCKER: &str = "With Docker alone: `docker compose stop registry`, `docker rm -f` and `docker volume rm` for all that has the \
     label org.axolotl.network, then `docker compose down -v` (docs/install.md, \"Delete a chain\")";
+
+impl Fence {
+    /// Whether the nodes' data is at fault, and not the registry's.
+    pub fn needs_restore(&self) -> bool {
+        matches!(self, Self::OldCopy { .. } | Self::Forked { .. })
+    }
+}
 
 impl fmt::Display for Fence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -289,6 +308,16 @@ impl fmt::Display for Fence {
                  `./scripts/stop-auto-scaling.sh --wipe`). {WIPE_WITH_DOCKER}",
                 names(nodes, ", ")
             ),
+            Self::OldCopy { epoch, timeline: None } => write!(f,
+                "this site is an old copy: its archive has reached epoch {epoch}. Healing and archiving are off, and starting validators do \
+                 not vote. Bring back the newer disks, or stop the site and run `axolotl restore`"),
+            Self::OldCopy { timeline: Some(timeline), .. } => write!(f,
+                "the archive has the later timeline {timeline}, so the chain was restored elsewhere. Healing and archiving are off, and \
+                 starting validators do not vote. Stop this site, or bring it up to date with `axolotl restore`. If that timeline was \
+                 a drill, stop the drill and run `axolotl backup disown --timeline {timeline}`"),
+            Self::Forked { height } => write!(f,
+                "the chain has forked: the nodes and the archive have different blocks at height {height}, as after a snapshot was \
+                 reverted. Healing and archiving are off. Keep all disks, stop the site and run `axolotl restore --dry-run`"),
             Self::TakeOverNeeded => f.write_str(
                 "this store was restored or adopted: nodes are started, but none is replaced or deleted; once the old \
                  registry is gone for good, run `axolotl registry take-over`",

@@ -608,6 +608,14 @@ pub enum Refused {
         /// The epoch that lost its quorum.
         epoch: Epoch,
     },
+    /// The timeline to disown is not the one that is ahead of this chain.
+    #[error(
+        "no archive ends on a timeline {timeline} that is ahead of this chain; the warning `old_copy` in `axolotl status` names the one to disown"
+    )]
+    NoLaterTimeline {
+        /// The timeline in the request.
+        timeline: Epoch,
+    },
     /// No validator is left to continue with.
     #[error(
         "none of the {n} validators is reachable: recovery needs at least one survivor; without their data, continue from a snapshot"

@@ -84,6 +84,15 @@ pub struct Certified {
     pub certificate: CommitCertificate,
 }
 
+/// The highest known certificate of an epoch that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EpochEnd {
+    /// The certificate.
+    pub certificate: CommitCertificate,
+    /// Whether nodes have confirmed that the epoch has no later block.
+    pub is_last: bool,
+}
+
 /// One start of a registry on this store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartRecord {
@@ -154,6 +163,8 @@ pub enum Write {
     Backup(NewestBackups),
     /// The highest block that is known to be final.
     Certified(Certified),
+    /// The end of an epoch.
+    EpochEnd(EpochEnd),
     /// All that the owners of the seats have signed about their nodes.
     Endorsements(Endorsements),
     /// The last upgrade.
@@ -264,6 +275,8 @@ pub struct Stored {
     pub maintenance: Option<Reservation>,
     /// The highest block that is known to be final.
     pub certified: Option<Certified>,
+    /// The ends of earlier epochs.
+    pub epoch_ends: BTreeMap<Epoch, EpochEnd>,
 }
 
 impl Stored {
@@ -341,6 +354,9 @@ impl Stored {
             Write::Target(target) => self.target = Some(*target),
             Write::Observers(requested) => self.observers = *requested,
             Write::Endorsements(all) => self.endorsements = all.clone(),
+            Write::EpochEnd(end) => {
+                self.epoch_ends.insert(end.certificate.epoch, end.clone());
+            }
             Write::Certified(highest) => self.certified = Some(highest.clone()),
             Write::Backup(backup) => self.backup = Some(backup.clone()),
             Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),

@@ -31,11 +31,15 @@ pub(crate) fn sources(state: &State, now: Now) -> Vec<BackupSource> {
     let source = |label: NodeId| {
         let key = &callable(state, &label)?.public_key;
         let (_, beat) = state.nodes.all().get(&label)?.live.beat.as_ref()?;
-        Some(BackupSource {
-            node: label,
-            is_validator: state.membership.has_or_gets_seat(key),
-            oldest_block: beat.oldest.max(state.membership.origin().first_block()),
-        })
+        state
+            .certificates
+            .contradiction(key)
+            .is_none()
+            .then(|| BackupSource {
+                node: label,
+                is_validator: state.membership.has_or_gets_seat(key),
+                oldest_block: beat.oldest.max(state.membership.origin().first_block()),
+            })
     };
     // A chain that has lost its quorum needs a backup most.
     let states = [NodeState::Healthy, NodeState::Sealed, NodeState::Draining];

@@ -4,9 +4,11 @@ use axolotl_common::{NodeId, registry_api::Heartbeat};
 
 use super::warnings::Warning;
 use crate::{
+    nodes::Node,
     recovery::Recovery,
     state::State,
     types::{effect::Moment, text::rfc3339},
+    witnesses::certificates::Contradiction,
 };
 
 /// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
@@ -20,6 +22,15 @@ pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Wa
         .all()
         .values()
         .filter(|node| state.is_trusted(&node.record));
+    let is_recent = |node: &&Node| {
+        node.live
+            .heard
+            .is_some_and(|heard| at.now < heard + state.rules.timings.unhealthy_after)
+    };
+    let forked = nodes.clone().filter(is_recent).filter(|node| {
+        state.certificates.contradiction(&node.record.public_key) == Some(Contradiction::Fork)
+    });
+    let forked: Vec<NodeId> = forked.map(|node| node.record.label.clone()).collect();
     let beats = nodes.filter_map(|node| node.live.beat.as_ref());
     let beats: Vec<&Heartbeat> = beats
         .filter(|(heard, _)| at.now < *heard + state.rules.timings.unhealthy_after)
@@ -45,6 +56,7 @@ pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Wa
         .filter_map(|beat| Some((beat.tls_expiry?, &beat.node_id)));
     let ledger = &recovery.memory().ledger;
     let warnings = [
+        (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
         lowest.map(|block| Warning::BlocksDamaged {
             nodes: with_damage(false),
             block,

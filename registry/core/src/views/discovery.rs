@@ -1,7 +1,7 @@
 //! The answers to `/discover`, `/health`, `/membership` and `/tokens`, and the peers of a directive.
 
 use axolotl_common::{
-    NodeId, PublicKey,
+    Frontier, NodeId, PublicKey,
     registry_api::{
         DiscoverResponse, DiscoveredNode, HealthResponse, MembershipResponse, NodeState, PeerEntry,
         RecoveryStatus, TokenStatus, TokensResponse,
@@ -9,7 +9,7 @@ use axolotl_common::{
 };
 
 use crate::{
-    Now, Timings,
+    Now, Timings, frontier,
     nodes::Node,
     observe::{access, candidates},
     planner::observed::Stage,
@@ -60,12 +60,26 @@ pub(crate) fn health(
 ) -> Option<HealthResponse> {
     let node = state.nodes.all().get(label)?;
     let verdict = state.verdicts(now).remove(label)?;
+    let key = &node.record.public_key;
     let beat = node.live.beat.as_ref().filter(|_| counted);
+    let head = beat.map(|(_, beat)| Frontier::new(beat.epoch, beat.height));
     let certificate = state.certified().filter(|one| {
-        beat.is_some_and(|(_, beat)| one.is_beyond(beat.epoch, beat.height))
-            && one.precommit_of(&node.record.public_key).is_some()
+        let is_behind = head.is_some_and(|head| Frontier::from(*one).is_beyond(&head));
+        state.membership.has_named(key)
+            && (is_behind || state.certificates.contradiction(key).is_some())
     });
+    let trusted = head.filter(|_| state.is_trusted(&node.record));
     Some(HealthResponse {
+        proofs: head
+            .map(|head| frontier::proofs_for(state, key, head.epoch))
+            .unwrap_or_default(),
+        // A restarted registry must not release validators before it has read the archive again.
+        held: head.is_some_and(|head| {
+            state.archives.is_awaited(now) || frontier::holds(state, head.epoch)
+        }),
+        wanted_ends: trusted
+            .map(|head| state.certificates.wanted_from(key, head.epoch))
+            .unwrap_or_default(),
         certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted,

@@ -15,6 +15,7 @@ use super::{discovery::first_address, params::params, proposals};
 use crate::{
     Now,
     fleet::lifecycle::Managed,
+    frontier,
     nodes::{Node, disk::DAY, liveness::Verdict},
     observe::{expiry, forming, load, owners, spares},
     state::State,
@@ -116,6 +117,7 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
         public_rpc_url: managed.and_then(|managed| public_rpc_url(managed, &record.rpc_url)),
         role,
         approved: state.may_validate(record),
+        quarantined: frontier::is_quarantined(state, node),
         state: verdict.state,
         reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         reason_data: verdict.reason.as_ref().and_then(Coded::data),
@@ -202,6 +204,7 @@ fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> No
             None => Role::Validator,
         },
         approved: true,
+        quarantined: false,
         state: verdict.state,
         reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         reason_data: verdict.reason.as_ref().and_then(Coded::data),

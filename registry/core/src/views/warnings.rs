@@ -119,6 +119,11 @@ pub enum Warning {
         /// The lowest such block.
         block: Height,
     },
+    /// Nodes have certified blocks that are not on the chain.
+    ConflictingBlocks {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
     /// Nodes have replaced damaged blocks in the last hour.
     BlocksRepaired {
         /// Labels of the nodes.
@@ -166,15 +171,18 @@ impl fmt::Display for Warning {
             Self::BlocksDamaged { nodes, block } => write!(f,
                 "blocks are damaged or lost on {}, the first at height {block}; they are fetched from any node that has them. \
                  If none does, keep all disks and run `axolotl restore --dry-run`", names(nodes, ", ")),
-Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", names(nodes, ", ")),
-Self::HeadInFuture { seconds } => write!(f,
+            Self::ConflictingBlocks { nodes } => write!(f,
+                "old copies or retired keys have signed a fork, whose blocks are on {}. Gateways leave these nodes out; stop them, and \
+                 keep their disks: clients may hold receipts of those blocks", names(nodes, ", ")),
+            Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", names(nodes, ", ")),
+            Self::HeadInFuture { seconds } => write!(f,
                 "the last block's timestamp is {seconds} s ahead of the registry's clock; check all clocks. Blocks continue, \
                  but their timestamps stand still until the validators' clocks reach it"),
-Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", names(nodes, ", ")),
+            Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", names(nodes, ", ")),
             Self::StoreLostWrites => f.write_str(
                 "the registry's store has lost writes: its disk is damaged, or it is an older copy. Repeat recent revocations \
                  and other changes, and run `axolotl registry take-over`"),
-Self::AlertsUndelivered { cause } => write!(
+            Self::AlertsUndelivered { cause } => write!(
                 f,
                 "the webhook receiver did not accept an alert: {cause}; check it with `axolotl registry alerts test`"
             ),

@@ -13,6 +13,7 @@ use super::*;
 fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
     let id = NodeId::numbered(number);
     let status = NodeStatus {
+        quarantined: false,
         owner: None,
         id: id.clone(),
         address: "127.0.0.1".to_owned(),

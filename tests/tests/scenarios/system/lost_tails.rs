@@ -51,11 +51,7 @@ async fn lose_tails(validators: usize, damaged: usize, end: End) -> anyhow::Resu
     for node in &nodes {
         checks::reach(node, last.number).await?;
         acknowledged.push(load::transact(node, 1, START).await?);
-        // Below a checkpoint, the repair runs beside consensus, and reads fail until it is done.
-        let block = wait::until("the block's repair", START, async || {
-            Ok(node.block(last.number).await?)
-        })
-        .await?;
+        let block = node.block(last.number).await?;
         ensure!(block.as_ref() == Some(&last), "{last:?} became {block:?}");
     }
     checks::all_present(&nodes, &acknowledged).await?;

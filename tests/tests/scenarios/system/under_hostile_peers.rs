@@ -99,6 +99,7 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
         incarnation: 1,
         process: ProcessId([number; 16]),
         genesis_hash: None,
+        epoch: None,
         addresses: vec!["/ip4/127.0.0.1/tcp/9".to_owned()],
         http_url: "http://127.0.0.1:9".to_owned(),
         rpc_url: "http://127.0.0.1:9".to_owned(),

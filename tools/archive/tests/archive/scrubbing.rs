@@ -2,7 +2,9 @@
 
 use std::{fs, num::NonZeroUsize};
 
-use axolotl_archive::{Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError};
+use axolotl_archive::{
+    ArchiveError, Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError,
+};
 use axolotl_chain::{Timeline, Timelines};
 use axolotl_common::{Hash, Height, Origin};
 
@@ -119,7 +121,10 @@ async fn other_blocks_do_not_replace_a_segment() {
         segment: Some(segment),
     };
     let error = stream(&mut filler(&fixture, &hole), &fixture.chain, 4).unwrap_err();
-    assert!(matches!(error, WriteError::Diverges(Height(4))), "{error}");
+    assert!(
+        matches!(error, WriteError::Archive(ArchiveError::Forked(Height(4)))),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use std::{fs, num::NonZeroUsize};
 
-use axolotl_archive::WriteError;
+use axolotl_archive::{ArchiveError, WriteError};
 use axolotl_chain::{Chain, FollowFault, RawBlock};
 use axolotl_common::{
     BlockProof, Epoch, EpochRecord, Hash, Height, Origin, membership::RecordKind,
@@ -212,6 +212,9 @@ async fn only_the_next_final_block_is_stored() {
     write(&mut writer, chain, 4);
     decide(other, forged);
     let error = stream(&mut fixture.writer(other), other, 4).unwrap_err();
-    assert!(matches!(error, WriteError::Diverges(Height(4))), "{error}");
+    assert!(
+        matches!(error, WriteError::Archive(ArchiveError::Forked(Height(4)))),
+        "{error}"
+    );
     fixture.restore(chain, 4);
 }

@@ -469,6 +469,7 @@ fn disks_that_lack_their_own_votes_are_no_survivors() {
         let mut disks = disks_of(&fates, false);
         for (disk, fate) in disks.iter_mut().zip(fates) {
             disk.state.log = Some(LogState {
+                has_conflict: false,
                 reached: disk.position().height,
                 own: certificate
                     .precommit_of(&disk.state.identity.public_key)

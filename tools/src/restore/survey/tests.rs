@@ -19,6 +19,7 @@ async fn a_restart_counts_history_and_targets_from_the_origin() {
     let mut survey = Survey {
         backup: None,
         disks: vec![disk],
+        forked: Vec::new(),
         unreadable: Vec::new(),
         registry: None,
         stores: Vec::new(),

@@ -12,7 +12,7 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_consensus::{Input, LastVote, agent::Unfitness};
+use axolotl_consensus::{LastVote, agent::Unfitness};
 use axolotl_registry_core::{
     Sent, Signed,
     instance::{Crash, Exit, Found, Instance, Origin},
@@ -139,6 +139,7 @@ impl World {
             volume_id: self.nodes[node].disk.volume,
             incarnation: boot,
             process: ProcessId(process),
+            epoch: Some(self.nodes[node].disk.chain.set.epoch()),
             genesis_hash: None,
             addresses: vec![format!("/dns4/node{number}/tcp/50051")],
             http_url: format!("http://node{number}:8080"),
@@ -179,6 +180,7 @@ impl World {
                 boot,
                 last: 0,
                 beat: None,
+                wanted_ends: Vec::new(),
             };
             process.links.insert(node, link);
         }
@@ -200,6 +202,7 @@ impl World {
             return Ok(());
         }
         link.beat = Some((now, beat.clone()));
+        let wanted = std::mem::take(&mut link.wanted_ends);
         let counter = self.counter();
         let mut beat = Heartbeat {
             seq: counter,
@@ -214,6 +217,10 @@ impl World {
                 .start()
                 .last_certificate
                 .map(Box::new),
+            epoch_ends: wanted
+                .into_iter()
+                .filter_map(|epoch| self.nodes[node].disk.chain.last_certificate(epoch).cloned())
+                .collect(),
             ..beat
         };
         if self.setup.fleet.is_some() {
@@ -224,12 +231,20 @@ impl World {
         let taken = self.input(which, false, |core, at| core.heartbeat(at, signed, beat))?;
         if let Some(Ok(health)) = &taken
             && !self.damage.old_releases.contains(&node)
-            && let Some(vote) = health
-                .certificate
-                .as_ref()
-                .and_then(|one| one.precommit_of(&key))
         {
-            self.step(node, Input::OwnVoteSeen(vote))?;
+            if let Some(link) = self.process(which).and_then(|p| p.links.get_mut(&node)) {
+                link.wanted_ends.clone_from(&health.wanted_ends);
+            }
+            self.show_proofs(
+                node,
+                health
+                    .proofs
+                    .clone()
+                    .with_highest(health.certificate.clone()),
+            )?;
+            if !health.held {
+                self.release(node)?;
+            }
         }
         if let Some(Err(why)) = taken {
             self.log(format_args!(
@@ -290,6 +305,7 @@ impl World {
             volume_id: VolumeId([0xee; 16]),
             incarnation: 1,
             process: ProcessId([0xee; 16]),
+            epoch: None,
             genesis_hash: None,
             addresses: vec!["/dns4/stranger/tcp/50051".to_owned()],
             http_url: "http://stranger:8080".to_owned(),
@@ -320,6 +336,7 @@ impl World {
             timestamp: None,
             damage: None,
             past_halt: None,
+            epoch_ends: Vec::new(),
             tls_expiry: None,
             proposal: None,
             pool_epoch: None,
@@ -382,6 +399,7 @@ impl World {
             timestamp: None,
             damage: None,
             past_halt: None,
+            epoch_ends: Vec::new(),
             tls_expiry: None,
             proposal: None,
             pool_epoch: None,

@@ -60,10 +60,11 @@ impl World {
             }
             Fault::LoseBlocks(node, count) => {
                 self.crash(node);
-                self.nodes[node].disk.chain.lose_tail(self.setup.n, count);
+                self.nodes[node].disk.lose_blocks(count);
             }
             Fault::Lasting(fault) => self.lasting_fault(fault)?,
             Fault::Disk(fault) => self.disk_fault(fault)?,
+            Fault::History(step) => self.history(step)?,
             Fault::Clock(node, error) => {
                 self.nodes[node].wall_clock = WALL_CLOCK.saturating_add_signed(error);
             }

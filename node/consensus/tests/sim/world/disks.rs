@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_common::{CommitCertificate, Height};
+use axolotl_common::Height;
 use axolotl_consensus::{Amnesia, LogEntry, LogRecord};
 use axolotl_registry_core::{failover::fence_lost_writes, stored::Write};
 use rand::Rng;
@@ -39,6 +39,10 @@ impl World {
                 self.invariants.erased(&left);
             }
             DiskFault::OldRelease(node) => drop(self.damage.old_releases.insert(node)),
+            DiskFault::OldStore => {
+                self.stores[0].stored = self.stores[1].stored.clone();
+                self.start_registry(0, 0)?;
+            }
             DiskFault::RewindStore => {
                 self.kill_registry(0);
                 let (copy, store) = (self.stores[1].clone(), &mut self.stores[0]);
@@ -72,7 +76,7 @@ impl World {
         };
         match damage {
             Damage::BlockTail(count) => {
-                disk.chain.lose_tail(self.setup.n, count);
+                disk.lose_blocks(count);
                 false
             }
             Damage::LogTail(count) => {
@@ -82,7 +86,7 @@ impl World {
             Damage::BothTails(count) => {
                 disk.reached = disk.reached.max(head);
                 disk.cut_log(below(head.0.saturating_sub(count)));
-                disk.chain.lose_tail(self.setup.n, count);
+                disk.lose_blocks(count);
                 true
             }
             Damage::Records(count) => {
@@ -115,18 +119,6 @@ impl World {
             }
         }
         Traces { votes, height }
-    }
-
-    /// Returns the certificate that a starting node gets from a registry.
-    pub(super) fn certified_for(&self, node: usize) -> Option<CommitCertificate> {
-        let asks = self.hears(0, node) && !self.damage.old_releases.contains(&node);
-        self.registries[0]
-            .as_ref()
-            .filter(|_| asks)?
-            .core
-            .state()
-            .certified()
-            .cloned()
     }
 
     /// Stores what a node knows of its losses, and checks that it has had one.
@@ -189,12 +181,14 @@ impl World {
                     .as_ref()
                     .is_some_and(|running| running.unreplayed.is_some())
         };
-        self.damage.has_happened && {
-            let (seated, quorum) = self.seated();
-            let without =
-                |lacks: &dyn Fn(&Node) -> bool| seated.iter().filter(|node| !lacks(node)).count();
-            without(&is_out) < quorum && without(&Node::has_forgotten) < quorum
-        }
+        self.has_lost_newest_quorum()
+            || self.damage.has_happened && {
+                let (seated, quorum) = self.seated();
+                let without = |lacks: &dyn Fn(&Node) -> bool| {
+                    seated.iter().filter(|node| !lacks(node)).count()
+                };
+                without(&is_out) < quorum && without(&Node::has_forgotten) < quorum
+            }
     }
 
     /// Whether no damaged disk has cost a seat.

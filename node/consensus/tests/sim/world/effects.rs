@@ -68,6 +68,7 @@ impl World {
         match effect {
             Effect::Append(record) => {
                 self.check_verdict(node, &record.entry)?;
+                self.check_frontier(node, &record.entry)?;
                 self.nodes[node].disk.append(&record.encode());
             }
             Effect::Flush => self.nodes[node].disk.flush(),
@@ -137,6 +138,11 @@ impl World {
                 self.note_shown(node, &proposer, fault.code());
             }
             Effect::Commit { certificate, bytes } => {
+                self.witnessed
+                    .deciders
+                    .entry(certificate.block)
+                    .or_default()
+                    .push(node);
                 self.log(format_args!(
                     "{node} decides {} in round {}",
                     certificate.height, certificate.round

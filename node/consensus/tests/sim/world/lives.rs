@@ -2,7 +2,8 @@
 
 use axolotl_common::{BlockProof, registry_api::Directive};
 use axolotl_consensus::{
-    DiskEvidence, Effect, HeightStart, Input, LogRecord, Resume, Startup, agent::Notice,
+    DiskEvidence, Effect, HeightStart, Input, LogRecord, Resume, Startup,
+    agent::{Activation, Notice},
 };
 use bytes::Bytes;
 use rand::Rng;
@@ -31,6 +32,7 @@ impl World {
         self.after(STATUS_EVERY, Event::Status { node, boot });
         self.after(0, Event::Wake { node, boot });
         self.lack_blocks(node);
+        self.ask_clearance(node);
         self.log(format_args!(
             "{node} starts with {} records",
             disk.records.len()
@@ -41,12 +43,15 @@ impl World {
     /// Starts consensus, or regains the next lost block.
     fn regain(&mut self, node: usize, disk: DiskEvidence) -> Result<(), Violation> {
         let start = self.nodes[node].disk.chain.start();
-        let certified = self.certified_for(node);
+        let certified = self.nodes[node]
+            .running
+            .as_ref()
+            .map_or(&[][..], |running| &running.proofs.certificates);
         let Startup {
             resume: step,
             amnesia,
             ..
-        } = Startup::decide(&ledger::chain_ref(), &start, &disk, certified.as_ref());
+        } = Startup::decide(&ledger::chain_ref(), &start, &disk, certified);
         if step == Resume::Consensus {
             self.remember(node, amnesia)?;
             return self.replay(node, start, disk.records);
@@ -54,12 +59,37 @@ impl World {
         if let Some(running) = self.nodes[node].running.as_mut() {
             running.unreplayed = Some(disk);
         }
-        let Resume::Store { certificate, bytes } = step else {
-            self.count("lost block awaited");
-            return Ok(());
+        let (signed, block) = match step {
+            Resume::Store {
+                proof: BlockProof::Certificate(certificate),
+                bytes,
+            } => {
+                self.count("block regained from the log");
+                return self.perform(node, vec![Effect::Commit { certificate, bytes }]);
+            }
+            Resume::Store {
+                proof: BlockProof::Record(signed),
+                bytes,
+            } => (signed, Some(bytes)),
+            Resume::Activate(signed) => (signed, None),
+            Resume::Fetch | Resume::Consensus => {
+                self.count("lost block awaited");
+                return Ok(());
+            }
         };
-        self.count("block regained from the log");
-        self.perform(node, vec![Effect::Commit { certificate, bytes }])
+        self.count(if block.is_some() {
+            "adopted block regained"
+        } else {
+            "record regained"
+        });
+        match self.activate(node, &signed, block.as_ref())? {
+            Some(Ok(Activation::Now)) => self.begin(node),
+            Some(other) => self.broken(
+                "progress",
+                format!("node {node} refuses its own record: {other:?}"),
+            ),
+            None => Ok(()),
+        }
     }
 
     fn replay(
@@ -69,13 +99,18 @@ impl World {
         records: Vec<LogRecord>,
     ) -> Result<(), Violation> {
         self.begins(node, &start)?;
+        let own = self.own_signatures(node);
+        self.verify_proofs(node)?;
         let (now, amnesia) = (self.clock(node), self.nodes[node].disk.amnesia);
         let Some(running) = self.nodes[node].running.as_mut() else {
             return Ok(());
         };
+        running.validator.step(now, Input::Hold(running.is_held));
         running.validator.recall(amnesia);
         let effects = running.validator.replay(now, start, records);
         self.perform(node, effects)?;
+        own.into_iter()
+            .try_for_each(|input| self.step(node, input))?;
         self.directive_record(node)?;
         self.tell_work(node)
     }
@@ -130,6 +165,7 @@ impl World {
         }
         let work = self.nodes[node].has_work(self.clock(node));
         self.step(node, Input::Work(work))?;
+        self.verify_proofs(node)?;
         self.step(node, Input::Begin(start))?;
         if !self.net.ways.is_empty() {
             let found = self.round_trips(node);

@@ -143,7 +143,7 @@ impl World {
             LossFault::TakeOver(slot) => return self.take_over(slot),
             LossFault::AcceptLoss => return self.accept_loss(),
             LossFault::Politics(what) => return self.politics(what),
-            LossFault::Theft(theft) => self.steal(theft),
+            LossFault::Theft(theft) => return self.steal(theft),
         }
         Ok(())
     }

@@ -17,7 +17,9 @@ pub(crate) mod executors;
 mod fleet;
 mod forecasts;
 mod forks;
+mod frontier;
 pub(crate) mod heavy;
+mod history;
 mod late_calls;
 mod liveness;
 mod lives;
@@ -350,6 +352,7 @@ pub(crate) struct World {
     replicas: Replicas,
     late_calls: LateCalls,
     damage: disks::Harm,
+    witnessed: frontier::Witnessed,
     lasting: liveness::Lasting,
     lives: u64,
     /// Nodes that ever met each start.
@@ -421,6 +424,7 @@ impl World {
             replicas: Replicas::default(),
             late_calls: LateCalls::default(),
             damage: disks::Harm::default(),
+            witnessed: frontier::Witnessed::default(),
             lasting: liveness::Lasting::default(),
             lives: 0,
             met: BTreeMap::new(),

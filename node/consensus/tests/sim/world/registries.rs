@@ -130,7 +130,9 @@ impl World {
         while let Some(effect) = effects.next() {
             match effect {
                 // Traps count the writes that decide something.
-                Effect::Persist(write @ Write::Certified(_)) => self.write(which, &write)?,
+                Effect::Persist(write @ (Write::Certified(_) | Write::EpochEnd(_))) => {
+                    self.write(which, &write)?;
+                }
                 Effect::Persist(write) if is_recovery || self.setup.fleet.is_some() => {
                     self.write_and_spring(which, &write)?;
                 }
@@ -259,6 +261,7 @@ impl World {
         }
         self.after(LOOK, Event::Look(which));
         self.check_owners()?;
+        self.run_archiver(which)?;
         if self.setup.fleet.is_none() {
             self.tell_machine(which)?;
         }

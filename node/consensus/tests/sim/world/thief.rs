@@ -1,15 +1,15 @@
 //! A thief who has the authority's key and the list of the registry's starts, and answers in the registry's place.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
-    Appointment, Authorities, Epoch, EpochRecord, Fork, Hash, Height, Member, OfflineKeys,
-    SignedRecord,
+    Appointment, Authorities, CommitCertificate, Epoch, EpochRecord, Fork, FrontierProofs, Hash,
+    Height, KeyPair, Member, OfflineKeys, Round, SignedRecord, VoteKind,
     membership::{MAX_EPOCH_STEP, RecordKind},
     recovery::{Ballot, Handover, MAX_COUNTER_STEP, RegistryStart, StartId},
     registry_api::{Directive, RecoveryAnswer, StopReason},
 };
-use axolotl_consensus::seats::SeatRules;
+use axolotl_consensus::{message::Vote, seats::SeatRules};
 use rand::seq::IndexedRandom;
 
 use super::{
@@ -125,7 +125,7 @@ impl World {
     }
 
     /// Sends every node the thief's directives.
-    pub(super) fn steal(&mut self, theft: Theft) {
+    pub(super) fn steal(&mut self, theft: Theft) -> Result<(), Violation> {
         for node in 0..self.nodes.len() {
             let (pause, orders) = match theft {
                 Theft::Sabotage => (PAUSE, self.stolen(node)),
@@ -147,17 +147,72 @@ impl World {
                     self.after(0, Event::Record { from, to, record });
                     continue;
                 }
-                Theft::Forge => return self.forge(self.setup.n),
+                Theft::Forge => {
+                    self.forge(self.setup.n);
+                    break;
+                }
+                Theft::Mislead => {
+                    self.show_proofs(node, self.false_proofs(node))?;
+                    continue;
+                }
             };
             for (place, order) in (1..).zip(orders) {
                 self.direct(node, place * pause, order);
             }
         }
-        if let Theft::Renumber = theft {
+        if let Theft::Renumber | Theft::Mislead = theft {
             self.after(
                 2 * PAUSE,
                 Event::Fault(Fault::Loss(LossFault::Theft(theft))),
             );
+        }
+        Ok(())
+    }
+
+    /// Returns the unfounded records of [`Theft::Sabotage`], and certificates of retired keys for every epoch.
+    fn false_proofs(&self, node: usize) -> FrontierProofs {
+        let chain = &self.nodes[node].disk.chain;
+        let retired: Vec<_> = (0..self.setup.n)
+            .map(key)
+            .filter(|key| {
+                !chain.set.contains(&key.public()) && key.public() != self.nodes[node].key.public()
+            })
+            .collect();
+        let (height, round, block) = (Height(chain.height().0 + 1_000), Round(0), Hash([13; 32]));
+        let certificate = |epoch| {
+            let sign = |key: &KeyPair| {
+                let vote = Vote {
+                    epoch,
+                    height,
+                    round,
+                    kind: VoteKind::Precommit,
+                    block: Some(block),
+                    validator: key.public(),
+                };
+                (key.public(), key.sign(&vote.sign_bytes(&chain_ref())))
+            };
+            let signatures: BTreeMap<_, _> = retired.iter().map(sign).collect();
+            CommitCertificate {
+                epoch,
+                height,
+                round,
+                block,
+                signatures: signatures.into_iter().collect(),
+            }
+        };
+        let records = self
+            .stolen(node)
+            .into_iter()
+            .filter_map(|order| match order {
+                Directive::EpochRecord { record } => Some(record),
+                _ => None,
+            });
+        FrontierProofs {
+            certificates: (0..=chain.set.epoch().0 + 1)
+                .map(Epoch)
+                .map(certificate)
+                .collect(),
+            records: records.collect(),
         }
     }
 

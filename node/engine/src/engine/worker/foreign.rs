@@ -1,19 +1,20 @@
 //! Input that this node's votes have not decided: blocks from sync, records that take effect between
 //! blocks, and drafts of such records.
 
-use std::{path::PathBuf, time::Instant};
+use std::{path::PathBuf, sync::Arc, time::Instant};
 
-use axolotl_chain::{Activated, GenesisState, Head, RecordError, StateCopy};
+use alloy_primitives::B256;
+use axolotl_chain::{Activated, GenesisState, Head, RawBlock, RecordError, Rejection, StateCopy};
 use axolotl_common::{
-    BlockProof, CommitCertificate, EpochRecord, Height, SignedRecord,
+    EpochRecord, Height, SignedRecord,
     membership::RecordKind,
     recovery::{Ballot, Misplaced, RestartFault, Void},
 };
-use axolotl_ledger::Tx;
+use axolotl_ledger::{Tx, Unlimited};
 use axolotl_network::SyncBlock;
 use tokio::sync::oneshot;
 
-use super::{ChainConflict, EngineError, Refusal, Worker, base_fee_above, sender_state};
+use super::{ChainConflict, EngineError, Worker, base_fee_above, sender_state};
 use crate::sync::{ApplyError, ApplyFault};
 
 impl Worker {
@@ -111,34 +112,29 @@ impl Worker {
         sync_block: &SyncBlock,
         mined: &mut Vec<Tx>,
     ) -> Result<Result<(), ApplyFault>, EngineError> {
-        let height = sync_block.height();
-        if height < self.next_height() {
-            return Ok(Ok(()));
+        let (height, chain) = (sync_block.height(), self.chain.clone());
+        let leaves_living_chain = |record| self.has_decided && self.is_restart_alone(record);
+        if height == self.next_height() && sync_block.records.iter().any(leaves_living_chain) {
+            let why = Void::from(RestartFault::ChainGoesOn).into();
+            return Ok(Err(Rejection::Record { height, why }.into()));
         }
-        if height > self.next_height() {
-            return Ok(Err(ApplyFault::Gap(height)));
-        }
-        for record in &sync_block.records {
-            if self.has_decided && self.is_restart_alone(record) {
-                let why = Void::from(RestartFault::ChainGoesOn).into();
-                return Ok(Err(ApplyFault::Record { height, why }));
-            }
-            if let Err(why) = self.activate(record, None, mined)? {
-                return Ok(Err(ApplyFault::Record { height, why }));
-            }
-        }
-        match &sync_block.proof {
-            BlockProof::Certificate(certificate) => {
-                self.apply_decided(certificate, &sync_block.block, mined)
-            }
-            BlockProof::Record(record) => {
-                let outcome = self.activate(record, Some(&sync_block.block), mined)?;
-                Ok(match outcome {
-                    Ok(_) if self.chain.tip().height() == height => Ok(()),
-                    Ok(_) => Err(ApplyFault::NotAdopted(height)),
-                    Err(why) => Err(ApplyFault::Adopted { height, why }),
-                })
-            }
+        let raw = RawBlock {
+            records: sync_block.records.iter().cloned().map(Arc::new).collect(),
+            block: sync_block.block.clone(),
+            proof: sync_block.proof.clone(),
+        };
+        let execute = |hash: &B256| match self.kept(hash) {
+            Some(kept) => Ok(Ok(kept.executed)),
+            None => self.execution(&raw.block, &Unlimited),
+        };
+        match chain.apply(&raw, execute)? {
+            Err(Rejection::Record {
+                why: Misplaced::Conflict(why),
+                ..
+            }) => Err(EngineError::Conflict(ChainConflict::Blocks(why))),
+            applied => Ok(applied
+                .map(|transactions| mined.extend(transactions))
+                .map_err(Into::into)),
         }
     }
 
@@ -147,39 +143,6 @@ impl Worker {
     fn is_restart_alone(&self, record: &SignedRecord) -> bool {
         let authorities = &self.chain.spec().authorities;
         record.record.kind == RecordKind::Restart && authorities.offline.is_none()
-    }
-
-    /// Verifies, executes and appends a block that was decided by votes.
-    fn apply_decided(
-        &mut self,
-        certificate: &CommitCertificate,
-        bytes: &[u8],
-        mined: &mut Vec<Tx>,
-    ) -> Result<Result<(), ApplyFault>, EngineError> {
-        let (tip, height) = (self.chain.tip(), certificate.height);
-        if let Err(why) = certificate.verify(&self.chain.spec().chain, &tip.validators) {
-            return Ok(Err(ApplyFault::Certificate { height, why }));
-        }
-        let executed = match self.finalised(&certificate.block.0.into(), bytes) {
-            Ok((executed, _)) if executed.hash.0 == certificate.block.0 => executed,
-            Ok(_) => return Ok(Err(ApplyFault::OtherBlock(height))),
-            Err(Refusal::State(error)) => return Err(error.into()),
-            Err(Refusal::UnknownFork(why)) => return Err(why.into()),
-            Err(Refusal::NotYet) => return Err(EngineError::Interrupted),
-            // The bytes may be garbage under a good certificate; if they are not, this node
-            // disagrees with a quorum, which other peers' copies will show again.
-            Err(Refusal::Invalid(why)) => {
-                let why = Box::new(why);
-                return Ok(Err(ApplyFault::Invalid { height, why }));
-            }
-            Err(Refusal::Undecodable(why)) => {
-                let why = Box::new(why);
-                return Ok(Err(ApplyFault::Undecodable { height, why }));
-            }
-        };
-        mined.extend(executed.block.transactions.iter().cloned());
-        self.chain.append(executed, certificate.clone())?;
-        Ok(Ok(()))
     }
 
     /// Activates a record. A conflict and a failing store are fatal; the inner error covers all other

@@ -99,9 +99,11 @@ impl Applier for Store {
             let proof = certificate.verify(&chain(), &self.validators);
             if !fits || proof.is_err() {
                 let height = certificate.height;
-                let why = proof.err().map_or(ApplyFault::OtherBlock(height), |why| {
-                    ApplyFault::Certificate { height, why }
-                });
+                let why = proof
+                    .err()
+                    .map_or(Rejection::OtherBlock(height).into(), |why| {
+                        Rejection::Certificate { height, why }.into()
+                    });
                 return Err(ApplyError { tip, why });
             }
             chain_blocks.push(block);

@@ -219,7 +219,7 @@ impl World {
             trust: self.trust,
             endorsements: crate::endorsements::Endorsements::default(),
             unfit: Vec::new(),
-            certified: None,
+            frontier: None,
             exits_proven: false,
             awaits_restarts: false,
             awaits_heartbeats: false,

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     os::unix::fs::symlink,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Output, Stdio},
     time::{Duration, Instant},
 };
@@ -19,8 +19,6 @@ use tokio::{
     time::timeout,
 };
 
-/// Names another program to test, such as an earlier release.
-const PROGRAM: &str = "LIFETIME_PROGRAM";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A directory with `axolotl` on its PATH. Its processes are killed on drop.
@@ -33,9 +31,7 @@ pub(super) struct Shell {
 impl Shell {
     pub(super) fn new() -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("life-").tempdir()?;
-        let program = std::env::var_os(PROGRAM)
-            .map_or_else(binaries::axolotl, |path| Ok(PathBuf::from(path)))?;
-        symlink(program, directory.path().join("axolotl"))?;
+        symlink(binaries::axolotl()?, directory.path().join("axolotl"))?;
         Ok(Self {
             directory,
             started: Instant::now(),
@@ -50,7 +46,7 @@ impl Shell {
     /// Whether the program is another release, and lacks a command.
     pub(super) async fn lacks(&self, command: &str) -> anyhow::Result<bool> {
         let help = format!("axolotl help {command}");
-        Ok(std::env::var_os(PROGRAM).is_some() && !self.poll(&help).await?.status.success())
+        Ok(binaries::other().is_some() && !self.poll(&help).await?.status.success())
     }
 
     /// As [`Self::lacks`], for a flag of a command.

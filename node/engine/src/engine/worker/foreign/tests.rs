@@ -4,7 +4,7 @@ use std::path::Path;
 
 use alloy_primitives::Bytes as AlloyBytes;
 use axolotl_chain::{Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions};
-use axolotl_common::{Epoch, Hash, Height, KeyPair, recovery::StatedLock};
+use axolotl_common::{BlockProof, Epoch, Hash, Height, KeyPair, recovery::StatedLock};
 use axolotl_txpool::{Origin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 

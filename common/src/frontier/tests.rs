@@ -1,0 +1,35 @@
+use super::*;
+
+fn at(timeline: Option<u64>, epoch: u64, height: u64, hash: u8) -> Frontier {
+    Frontier {
+        timeline: timeline.map(Epoch),
+        epoch: Epoch(epoch),
+        height: Height(height),
+        hash: (hash > 0).then_some(Hash([hash; 32])),
+    }
+}
+
+#[test]
+fn a_copy_is_compared_by_timeline_epoch_height_and_hash() {
+    let frontier = at(Some(2), 5, 100, 1);
+    for (copy, expected) in [
+        (at(Some(2), 5, 100, 1), Gap::None),
+        (at(None, 5, 100, 0), Gap::None),
+        (at(None, 5, 101, 2), Gap::None),
+        (at(Some(2), 6, 100, 1), Gap::None),
+        (at(None, 5, 99, 2), Gap::LastBlock),
+        (at(None, 5, 98, 2), Gap::Blocks),
+        (at(Some(2), 4, 100, 1), Gap::Epoch),
+        (at(None, 4, 200, 2), Gap::Epoch),
+        (at(Some(0), 9, 200, 2), Gap::Timeline),
+        // An accepted loss ranks above everything before it.
+        (at(Some(3), 3, 100, 2), Gap::None),
+        (at(None, 6, 50, 2), Gap::None),
+        (at(None, 5, 100, 2), Gap::Fork),
+        (at(Some(2), 6, 100, 2), Gap::Fork),
+        (at(Some(2), 6, 99, 2), Gap::Fork),
+        (at(Some(2), 4, 101, 2), Gap::Fork),
+    ] {
+        assert_eq!(frontier.compare(&copy), expected, "{copy:?}");
+    }
+}

@@ -1,0 +1,170 @@
+//! Replaces a damaged block at or below the head by a good copy.
+//!
+//! The state store's index says which block belongs at a height, and the last block that began an epoch says who may prove it. So a
+//! repair reads no other block, however old the chain is.
+
+use std::sync::{Arc, PoisonError};
+
+use alloy_primitives::Bytes;
+use axolotl_common::{BlockProof, Hash, Height, ValidatorSet};
+use axolotl_ledger::{Block, Receipt, execution::reexecute_block, failures};
+use axolotl_storage::block_log::encode_receipts;
+
+use super::{
+    Chain, StorageError,
+    epochs::{is_signed, set_of},
+    error::RepairFault,
+    follow::has_body,
+    lock,
+    write::receipts_of,
+};
+
+/// A block as peers gave it, unchecked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// The encoded block.
+    pub block: Bytes,
+    /// Proof that it is final.
+    pub proof: BlockProof,
+    /// Its receipts, as [`Chain::raw_receipts`] returns them; `None` when no peer has them.
+    pub receipts: Option<Bytes>,
+    /// Its encoded [`failures`], if it has some and a peer knows them.
+    pub failures: Option<Vec<u8>>,
+}
+
+impl Replacement {
+    /// Reads and checks the receipts, and adds the failures if they fit.
+    pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
+        let mut receipts = receipts_of(block, self.receipts.as_ref())?;
+        if let (Some(receipts), Some(encoded)) = (&mut receipts, &self.failures) {
+            failures::attach(receipts, encoded);
+        }
+        Ok(receipts)
+    }
+}
+
+impl Chain {
+    /// Returns the validators that governed a height up to the head.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`] when the block that began their epoch must be repaired first.
+    pub fn validators_at(&self, height: Height) -> Result<ValidatorSet, StorageError> {
+        let (spec, below) = (self.spec(), Height(height.0.saturating_sub(1)));
+        let between = lock(&self.inner.records).at(below, usize::MAX)?.pop();
+        if let Some(signed) = between {
+            return Ok(set_of(spec, &signed.record));
+        }
+        let began = self.epoch_blocks_below(height)?.pop();
+        let began = began
+            .map(|height| self.block(height))
+            .transpose()?
+            .flatten();
+        let record = began.and_then(|stored| {
+            let adopting = stored.proof.as_ref().and_then(BlockProof::record);
+            adopting.cloned().or_else(|| stored.block.record())
+        });
+        Ok(set_of(
+            spec,
+            &record.map_or_else(|| spec.genesis.epoch(), |signed| signed.record),
+        ))
+    }
+
+    /// Adds the receipts to a copy of a block, by executing it without a time limit: the caller has verified that it is final.
+    /// Returns `None` if that fails, as it does when the state below the block is no longer kept.
+    pub fn with_receipts(&self, block: Bytes, proof: BlockProof) -> Option<Replacement> {
+        let spec = self.spec();
+        let state = self.state(Height(proof.height().0.checked_sub(1)?)).ok()?;
+        let decoded = Block::decode(&block, spec.chain.id, &|_| None).ok()?;
+        let receipts = reexecute_block(spec, &decoded, &*state).ok()?.receipts;
+        Some(Replacement {
+            block,
+            proof,
+            receipts: Some(encode_receipts(&receipts).into()),
+            failures: failures::encode(&receipts),
+        })
+    }
+
+    /// Replaces the damaged record of a block.
+    ///
+    /// # Errors
+    /// [`StorageError::Repair`] when this is not that block of this chain, or not proven, and as [`Self::validators_at`]. Nothing is
+    /// changed then.
+    pub fn repair(&self, height: Height, replacement: &Replacement) -> Result<(), StorageError> {
+        self.inner.check()?;
+        let repaired = self
+            .verified(height, replacement)
+            .and_then(|block| self.rewrite(&block, replacement));
+        self.inner.keep_failure(repaired)
+    }
+
+    fn verified(&self, height: Height, replacement: &Replacement) -> Result<Block, StorageError> {
+        let refused = |why: RepairFault| StorageError::Repair { height, why };
+        let (spec, proof) = (self.spec(), &replacement.proof);
+        let block = Block::decode(&replacement.block, spec.chain.id, &|_| None)
+            .map_err(|e| refused(e.into()))?;
+        let hash = block.hash();
+        let indexed = self.inner.layers.block(&hash)?;
+        // The index lacks a block that began an epoch until the blocks around it are fetched. Its proof is enough.
+        let is_expected = indexed.map_or(height < self.oldest_block(), |known| known == height.0);
+        if block.header.number != height.0 || !is_expected {
+            return Err(refused(RepairFault::OtherBlock(hash)));
+        }
+        if proof.block() != Some(Hash(hash.0)) || proof.height() != height {
+            return Err(refused(RepairFault::OtherProof));
+        }
+        if !has_body(&block) {
+            return Err(refused(RepairFault::OtherBody));
+        }
+        // The first block of a recovered epoch carries the record, whose own file may be lost too.
+        let validators = match block
+            .record()
+            .filter(|signed| indexed.is_some() && signed.record.kind.stands_alone())
+        {
+            Some(signed) => set_of(spec, &signed.record),
+            None => self.validators_at(height)?,
+        };
+        match proof {
+            BlockProof::Certificate(certificate) => certificate
+                .verify(&spec.chain, &validators)
+                .map_err(|why| refused(why.into()))?,
+            BlockProof::Record(signed)
+                if is_signed(spec, &validators, self.sets().values(), signed) => {}
+            BlockProof::Record(_) => return Err(refused(RepairFault::OtherProof)),
+        }
+        Ok(block)
+    }
+
+    fn rewrite(&self, block: &Block, replacement: &Replacement) -> Result<(), StorageError> {
+        let (inner, height, proof) = (&self.inner, Height(block.header.number), &replacement.proof);
+        let receipts = replacement
+            .receipts_of(block)
+            .map_err(|why| StorageError::Repair { height, why })?;
+        // Old blocks that are dropped meanwhile would take the damaged record along.
+        let _oldest_stays = lock(&inner.oldest_moves);
+        // Keeps the tip where it is, so that a checkpoint does not fall between record and index.
+        let _tip_stays = inner
+            .tip_lock
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
+        inner.blocks.sync()?;
+        lock(&inner.cache).remove(height.0);
+        let mut tip = inner.tip();
+        if tip.head.height() == height {
+            // Startup needs the head's certificate to notice a consensus log that has lost its tail too.
+            Arc::make_mut(&mut tip.head).certificate = proof.certificate().cloned();
+            inner.head.send_replace(Arc::clone(&tip.head));
+            inner.set_tip(tip);
+        }
+        inner
+            .damaged
+            .send_if_modified(|known| known.remove(&height));
+        Ok(())
+    }
+
+    /// Whether the block log has lost the head's block, so that the checkpoint is above the log.
+    pub fn has_lost_head(&self) -> bool {
+        let head = self.head();
+        head.certificate.is_none() && self.inner.raw_block(head.height()).is_err()
+    }
+}

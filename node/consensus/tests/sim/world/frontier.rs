@@ -1,0 +1,200 @@
+//! The witnesses of the frontier, and the invariant that nobody signs against them.
+
+use std::collections::BTreeMap;
+
+use axolotl_common::{
+    FrontierProofs, Hash,
+    registry_api::{ArchiveEnd, ArchiveProgress},
+};
+use axolotl_consensus::{Input, LogEntry, Witnesses};
+use axolotl_registry_core::frontier::{holds, proofs_for};
+
+use super::World;
+use crate::sim::{
+    histories::WITNESS_DELAY,
+    invariants::Violation,
+    ledger::{Chain, number_of},
+    net::Micros,
+    node::Reply,
+};
+
+/// What is known of the chain outside the nodes.
+#[derive(Debug, Default)]
+pub(super) struct Witnessed {
+    /// The archived chain, if the run has an archive.
+    pub(super) archive: Option<Chain>,
+    /// A chain that the witnesses have had the time to learn. The run checks with it, and no node sees it.
+    pub(super) settled: Option<Chain>,
+    pub(super) settled_at: Micros,
+    /// The nodes whose consensus logs prove each block.
+    pub(super) deciders: BTreeMap<Hash, Vec<usize>>,
+}
+
+impl World {
+    /// Gives a starting node the registry's answer to its registration.
+    pub(super) fn ask_clearance(&mut self, node: usize) {
+        let asks = self.hears(0, node) && !self.damage.old_releases.contains(&node);
+        let node = &mut self.nodes[node];
+        if let (true, Some(process), Some(running)) = (asks, &self.registries[0], &mut node.running)
+        {
+            let (state, epoch) = (process.core.state(), node.disk.chain.set.epoch());
+            running.proofs = proofs_for(state, &node.key.public(), epoch)
+                .with_highest(state.certified().cloned().map(Box::new));
+            running.witnesses = Witnesses::new(running.proofs.clone());
+            running.is_held = holds(state, epoch);
+            if running.is_held {
+                self.count("held as an old copy");
+            }
+        }
+    }
+
+    /// Gives a running node the proofs in the answer to its heartbeat.
+    pub(super) fn show_proofs(
+        &mut self,
+        node: usize,
+        proofs: FrontierProofs,
+    ) -> Result<(), Violation> {
+        let running = self.nodes[node].running.as_mut();
+        let Some(running) =
+            running.filter(|running| running.unreplayed.is_none() && !proofs.is_empty())
+        else {
+            return Ok(());
+        };
+        running.witnesses = Witnesses::new(proofs);
+        self.own_signatures(node)
+            .into_iter()
+            .try_for_each(|input| self.step(node, input))?;
+        self.verify_proofs(node)
+    }
+
+    pub(super) fn own_signatures(&self, node: usize) -> Vec<Input> {
+        let node = &self.nodes[node];
+        node.running
+            .iter()
+            .flat_map(|running| running.witnesses.signed_by(&node.key.public()))
+            .collect()
+    }
+
+    pub(super) fn verify_proofs(&mut self, number: usize) -> Result<(), Violation> {
+        let node = &mut self.nodes[number];
+        let Some(running) = node
+            .running
+            .as_mut()
+            .filter(|running| !running.witnesses.is_empty())
+        else {
+            return Ok(());
+        };
+        let inputs = node
+            .disk
+            .chain
+            .with_view(|view| running.witnesses.verify(view));
+        inputs
+            .into_iter()
+            .try_for_each(|input| self.step(number, input))
+    }
+
+    pub(super) fn release(&mut self, node: usize) -> Result<(), Violation> {
+        let running = self.nodes[node].running.as_mut();
+        match running.is_some_and(|running| std::mem::take(&mut running.is_held)) {
+            true => self.step(node, Input::Hold(false)),
+            false => Ok(()),
+        }
+    }
+
+    /// Stands in for the archiver: reports where the archive ends, and extends it unless the site is an old copy.
+    pub(super) fn run_archiver(&mut self, which: Reply) -> Result<(), Violation> {
+        let process = self.registries[which.slot].as_ref();
+        let Some((archive, stored)) = self
+            .witnessed
+            .archive
+            .as_ref()
+            .zip(process.and_then(|p| p.core.state().membership.chain()))
+        else {
+            return Ok(());
+        };
+        let (frontier, epoch) = (archive.frontier(), stored.validators.epoch());
+
+        let end = ArchiveEnd {
+            timeline: stored.timeline(),
+            certificate: archive
+                .held()
+                .filter_map(|block| block.proof.certificate())
+                .rfind(|one| one.epoch <= epoch)
+                .cloned(),
+            frontier: Some(frontier),
+            validators: archive
+                .set
+                .members()
+                .iter()
+                .map(|member| member.public_key)
+                .collect(),
+            last: archive.last_certificate(frontier.epoch).cloned(),
+            fork: None,
+        };
+        let progress = ArchiveProgress {
+            found: Some(end),
+            ..ArchiveProgress::default()
+        };
+        self.input(which, false, |core, at| {
+            core.archive_progressed(at, progress)
+        })?;
+
+        let may_write = self
+            .process(which)
+            .is_some_and(|p| !p.core.archive_receipt(Hash([0; 32])).old_copy);
+        let newest = self.newest_chain();
+        // A record reaches the archive with the first block of its epoch.
+        if may_write && newest.ahead.is_empty() && newest.frontier().is_beyond(&frontier) {
+            self.witnessed.archive = Some(newest.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn newest_chain(&self) -> &Chain {
+        let chains = self.nodes.iter().map(|node| &node.disk.chain);
+        chains
+            .max_by_key(|chain| (chain.set.epoch(), chain.height()))
+            .unwrap()
+    }
+
+    /// Checks that a node signs no vote where the chain has provably moved on.
+    pub(super) fn check_frontier(&self, node: usize, entry: &LogEntry) -> Result<(), Violation> {
+        let (Some(settled), LogEntry::Vote(signed)) = (&self.witnessed.settled, entry) else {
+            return Ok(());
+        };
+        let vote = &signed.vote;
+        // The certificate of the very height does not stop a node: its holder may withhold the block.
+        let is_passed = match settled.last_certificate(vote.epoch) {
+            Some(last) if last.height == vote.height => false,
+            Some(last) if last.height > vote.height => true,
+            _ => vote.epoch < settled.set.epoch(),
+        };
+        match is_passed
+            && vote.validator == self.nodes[node].key.public()
+            && self.now >= self.witnessed.settled_at + WITNESS_DELAY
+        {
+            true => self.broken(
+                "frontier",
+                format!(
+                    "node {node} signs height {} of epoch {} against {:?}",
+                    vote.height,
+                    vote.epoch,
+                    settled.frontier()
+                ),
+            ),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether less than a quorum of the last validators has kept its disks, so that the chain may halt.
+    pub(super) fn has_lost_newest_quorum(&self) -> bool {
+        self.witnessed.settled.as_ref().is_some_and(|settled| {
+            let intact = settled
+                .set
+                .members()
+                .iter()
+                .filter(|member| !self.nodes[number_of(member)].has_forgotten());
+            intact.count() < settled.set.quorum()
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! The lock of a data directory: exclusive for a node, shared for inspections.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, Read, Seek, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+
+use rustix::fs::{FlockOperation, flock};
+
+use super::DataDirError;
+use crate::files::At;
+
+const LOCK: &str = "lock";
+
+/// Takes the lock, and writes this process's pid into it.
+pub(super) fn exclusive(dir: &Path) -> Result<File, DataDirError> {
+    let path = dir.join(LOCK);
+    let mut file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(&path)
+        .at("open", &path)?;
+    take(dir, &file, FlockOperation::NonBlockingLockExclusive)?;
+    file.set_len(0)
+        .and_then(|()| file.rewind())
+        .and_then(|()| writeln!(file, "{}", std::process::id()))
+        .at("write", &path)?;
+    Ok(file)
+}
+
+/// Takes the lock without a write. A directory that has lost its lock file stays unlocked.
+pub(super) fn shared(dir: &Path) -> Result<File, DataDirError> {
+    let path = dir.join(LOCK);
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => File::open(dir).at("open", dir)?,
+        opened => opened.at("open", &path)?,
+    };
+    take(dir, &file, FlockOperation::NonBlockingLockShared)?;
+    Ok(file)
+}
+
+fn take(dir: &Path, file: &File, operation: FlockOperation) -> Result<(), DataDirError> {
+    match flock(file, operation) {
+        Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::Locked {
+            path: dir.to_owned(),
+            pid: holder(file),
+        }),
+        taken => Ok(taken.map_err(io::Error::from).at("lock", &dir.join(LOCK))?),
+    }
+}
+
+fn holder(file: &File) -> String {
+    // An inspection leaves the pid of the last node in the file, and that pid may be another process by now.
+    if flock(file, FlockOperation::NonBlockingLockShared).is_ok() {
+        return "(an export or a restore)".to_owned();
+    }
+    let mut pid = String::new();
+    match (file.take(32).read_to_string(&mut pid), pid.trim()) {
+        (Ok(_), digits) if !digits.is_empty() => digits.to_owned(),
+        _ => "(unknown)".to_owned(),
+    }
+}

@@ -1,0 +1,91 @@
+//! `axolotl backup disown`: gives up a later timeline in the archive, such as that of a drill.
+
+use std::{
+    path::PathBuf,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
+use axolotl_client::{options::OutputArgs, output};
+use axolotl_common::{
+    Epoch,
+    registry_api::{DisownRequest, Notice},
+};
+use axolotl_settings::Sources;
+use clap::Args;
+use reqwest::Method;
+use serde_json::json;
+
+use super::{ChainArgs, Purpose};
+use crate::{approvals::read_approvals, operate::ask};
+
+/// The archiver asks the registry every few seconds.
+const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Arguments of `axolotl backup disown`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct DisownArgs {
+    /// The timeline, as `axolotl status` names it.
+    #[arg(long, value_name = "N")]
+    timeline: u64,
+    /// Accept that restores no longer choose its blocks.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// File from `axolotl authority accept-loss` or `axolotl owner accept-loss`, if the chain has offline keys or owners.
+    #[arg(long, value_name = "FILE")]
+    approvals: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    pub(super) chain: ChainArgs,
+}
+
+/// Passes the decision to the registry, and waits until the archiver has stored it.
+pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let approvals = read_approvals(args.approvals.as_deref())?;
+    let registry = args
+        .chain
+        .operator(&args.chain.find(sources, Purpose::Backup)?)?;
+    let timeline = Epoch(args.timeline);
+    if !args.accept_data_loss {
+        ask(
+            &format!(
+                "If clients used timeline {timeline}, this chain lacks their transactions. Give it up?"
+            ),
+            "--accept-data-loss",
+        )?;
+    }
+    registry
+        .command(
+            Method::POST,
+            "/backup/disown",
+            Some(json!(DisownRequest {
+                timeline,
+                approvals
+            })),
+        )
+        .await?;
+    let names_it = |warning: &Notice| {
+        warning
+            .data
+            .as_ref()
+            .is_some_and(|data| data["timeline"] == args.timeline)
+    };
+    let started = Instant::now();
+    while registry.status().await?.warnings.iter().any(names_it) {
+        ensure!(
+            started.elapsed() < ARCHIVER_TIMEOUT,
+            "the archiver has not marked timeline {timeline}; `axolotl status` shows why it fails. Repeat this command once it works"
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    match args.output.json {
+        true => output::print_json(&json!({ "disowned": timeline }))?,
+        false => output::print(&format!(
+            "Timeline {timeline} is disowned. Its blocks stay in the archive.\n"
+        ))?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
