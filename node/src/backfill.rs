@@ -66,9 +66,11 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
     let (mut most, mut turn) = (BLOCKS, usize::from(node.key.0[0]));
     'batches: loop {
         let lowest = node.floor();
+        // A batch that begins below what any peer holds would never come, and its upper blocks would be lost with those peers.
+        let held = oldest_of_peers(&node.network).filter(|held| *held < node.chain.oldest_block());
         let work = tokio::task::spawn_blocking(move || {
             let taken = backfill.take_own(lowest);
-            let wanted = backfill.wanted(most, lowest);
+            let wanted = backfill.wanted(most, lowest.max(held.unwrap_or(lowest)));
             (backfill, taken, wanted)
         });
         let (back, taken, wanted) = work.await.context("reading older blocks panicked")?;
@@ -131,6 +133,15 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
         tracing::info!(%oldest, "backfill of older blocks complete");
     }
     Ok(())
+}
+
+/// Returns the lowest block that a connected peer holds.
+fn oldest_of_peers(network: &Network) -> Option<Height> {
+    let peers = network.peers();
+    let connected = peers.iter().filter(|peer| peer.connected);
+    connected
+        .filter_map(|peer| Some(peer.status.as_ref()?.oldest))
+        .min()
 }
 
 /// Connected peers that hold every block from a height on. Each turn begins with the next one.
