@@ -135,10 +135,23 @@ impl Instances<'_> {
             ),
             _ => false,
         };
+        // A store from an older backup has learned of validators that it never started, and labels must be unique within a set.
+        let seated = self
+            .state
+            .membership
+            .chain()
+            .map_or(&[][..], |chain| chain.validators.members());
+        let mut number = self.state.max_number() + 1;
+        while seated
+            .iter()
+            .any(|member| member.node_id.number() == Some(number))
+        {
+            number += 1;
+        }
         let record = ManagedRecord {
             archive,
             observer: matches!(why, Need::Observers { .. }),
-            ..ManagedRecord::new(self.state.max_number() + 1, Origin::Registry)
+            ..ManagedRecord::new(number, Origin::Registry)
         };
         let node = record.label.clone();
         self.put(record);

@@ -95,8 +95,10 @@ fn is_gone(state: &State, member: &Member, reached: Option<Now>, now: Now) -> bo
         reached,
     };
     let timings = &state.rules.timings;
-    // One that the runtime has is started, and registers then.
-    !state.fleet.managed().contains_key(&member.node_id)
+    // One that the runtime has is started, and registers then. An older store may have given its label to another node, though.
+    let is_expected = state.fleet.managed().contains_key(&member.node_id)
+        && !state.nodes.all().contains_key(&member.node_id);
+    !is_expected
         && judge(&facts, now, timings.unhealthy_after, timings.peer_word).state == NodeState::Failed
 }
 
