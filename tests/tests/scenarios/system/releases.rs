@@ -262,9 +262,18 @@ async fn the_chain_of_70c86ae8_opens_and_heals() -> anyhow::Result<()> {
     isolated("70c86ae8", opens_and_heals).await
 }
 
-/// Restores a backup of 70c86ae8, which must answer as the chain did, and hold the block with the hash `last`.
-async fn restores_and_continues(source: &str, last: Option<&str>) -> anyhow::Result<()> {
-    isolated("70c86ae8", async |home| {
+#[tokio::test]
+async fn the_chain_of_3108214b_opens_and_heals() -> anyhow::Result<()> {
+    isolated("3108214b", opens_and_heals).await
+}
+
+/// Restores a backup of a release, which must answer as the chain did, and hold the block with the hash `last`.
+async fn restores_and_continues(
+    release: &str,
+    source: &str,
+    last: Option<&str>,
+) -> anyhow::Result<()> {
+    isolated(release, async |home| {
         let options = "--home new --password-file backup.pass --old-site-is-off --accept-data-loss";
         home.shell(&format!("axolotl restore {source} {options}"))
             .await?;
@@ -284,12 +293,17 @@ async fn restores_and_continues(source: &str, last: Option<&str>) -> anyhow::Res
 #[tokio::test]
 async fn the_archive_of_70c86ae8_restores_to_its_last_block() -> anyhow::Result<()> {
     let last = "0x58b7f624ffa581f00532e17f7b9d6381b7689a6a99f9d28528195bbb7c87a417";
-    restores_and_continues("archive", Some(last)).await
+    restores_and_continues("70c86ae8", "archive", Some(last)).await
 }
 
 #[tokio::test]
-async fn the_archive_of_70c86ae8_continues_without_an_alarm() -> anyhow::Result<()> {
-    isolated("70c86ae8", async |home| {
+async fn the_archive_of_3108214b_restores_to_its_last_block() -> anyhow::Result<()> {
+    let last = "0xcf35a60ab64fbc7bfdf9771802db788a84d1c81639d328a20a12c53e80e4c5a7";
+    restores_and_continues("3108214b", "archive", Some(last)).await
+}
+
+async fn archive_continues_without_an_alarm(release: &str) -> anyhow::Result<()> {
+    isolated(release, async |home| {
         home.shell("BACKUP_URL=archive BACKUP_PASSWORD_FILE=backup.pass axolotl up --detach --home .").await?;
         let sent = load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await?;
         wait::until("the scrub", START, async || {
@@ -305,8 +319,23 @@ async fn the_archive_of_70c86ae8_continues_without_an_alarm() -> anyhow::Result<
 }
 
 #[tokio::test]
+async fn the_archive_of_70c86ae8_continues_without_an_alarm() -> anyhow::Result<()> {
+    archive_continues_without_an_alarm("70c86ae8").await
+}
+
+#[tokio::test]
+async fn the_archive_of_3108214b_continues_without_an_alarm() -> anyhow::Result<()> {
+    archive_continues_without_an_alarm("3108214b").await
+}
+
+#[tokio::test]
+async fn a_backup_of_3108214b_restores() -> anyhow::Result<()> {
+    restores_and_continues("3108214b", "backups", None).await
+}
+
+#[tokio::test]
 async fn a_backup_of_70c86ae8_restores() -> anyhow::Result<()> {
-    restores_and_continues("backups", None).await
+    restores_and_continues("70c86ae8", "backups", None).await
 }
 
 #[tokio::test]
