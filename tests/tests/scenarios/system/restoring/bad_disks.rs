@@ -1,6 +1,9 @@
 //! Disks that are damaged or old copies, under `axolotl up` and through the gateway. The chain heals, or halts and says so.
 
+mod composed;
+mod inspection;
 mod random;
+mod timelines;
 
 use std::{fs, path::PathBuf};
 
@@ -19,7 +22,8 @@ use axolotl_tests::{
 };
 
 use super::{
-    COMMAND, CONSENTS, Shell, TO_DIRECTORY, check_kept, client, kill_all_but, number, voters,
+    COMMAND, CONSENTS, Shell, TO_DIRECTORY, archivers, check_kept, client, kill_all_but, number,
+    voters,
 };
 
 /// A chain, and the receipts that its client has.
@@ -31,8 +35,8 @@ struct Site {
 }
 
 impl Site {
-    /// Starts a chain, and copies its home to `snapshot` after three of twelve transfers.
-    async fn start(validators: usize, variables: &str) -> anyhow::Result<Self> {
+    /// Starts a chain, and sends three transfers.
+    async fn new(validators: usize, variables: &str) -> anyhow::Result<Self> {
         let shell = Shell::new()?;
         let gateway = shell
             .up(variables, &format!("--nodes {validators}"))
@@ -44,17 +48,37 @@ impl Site {
             receipts: Vec::new(),
         };
         site.transfer(3, 0).await?;
-        let running = site.shell.0.processes();
-        let signal_all = |signal| {
-            running
-                .iter()
-                .try_for_each(|one| processes::signal(one.pid, signal))
-        };
-        signal_all(Signal::STOP)?;
-        copy_tree(&site.shell.path("chain"), &site.shell.path("snapshot"))?;
-        signal_all(Signal::CONT)?;
+        Ok(site)
+    }
+
+    /// Starts a chain, and takes a snapshot after three of twelve transfers.
+    async fn start(validators: usize, variables: &str) -> anyhow::Result<Self> {
+        let mut site = Self::new(validators, variables).await?;
+        site.snapshot()?;
         site.transfer(9, 0).await?;
         Ok(site)
+    }
+
+    /// Suspends every process during an action, as a hypervisor does.
+    fn suspended(&self, action: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let mut pids = archivers(&self.shell)?;
+        pids.extend(self.shell.0.processes().iter().map(|one| one.pid));
+        // A signal fails only if the process has exited.
+        pids.retain(|pid| processes::signal(*pid, Signal::STOP).is_ok());
+        action()?;
+        pids.retain(|pid| processes::signal(*pid, Signal::CONT).is_ok());
+        Ok(())
+    }
+
+    /// Copies the home to `snapshot`, and the archive to `old-archive`.
+    fn snapshot(&self) -> anyhow::Result<()> {
+        let path = |name| self.shell.path(name);
+        self.suspended(|| {
+            if path("archive").exists() {
+                copy_tree(&path("archive"), &path("old-archive"))?;
+            }
+            copy_tree(&path("chain"), &path("snapshot"))
+        })
     }
 
     /// Sends transfers, and checks that every validator has all receipts so far.
@@ -77,7 +101,8 @@ impl Site {
 
     /// Waits until the registry's store can witness the last transfer.
     async fn certified(&self) -> anyhow::Result<()> {
-        let pattern = |height| format!(r#""certificate":{{"epoch":0,"height":{height},"#);
+        let epoch = self.shell.status().await?.epoch;
+        let pattern = |height| format!(r#""certificate":{{"epoch":{epoch},"height":{height},"#);
         wait::until("the certificate in the store", START, async || {
             let store = fs::read(self.shell.path("chain/registry/store/db"))?;
             let (store, head) = (
