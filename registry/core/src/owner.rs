@@ -825,10 +825,13 @@ impl Core {
         } = &self.state;
         let chain = membership.chain();
         let is_local = |member: &Member| {
-            nodes
-                .by_key(&member.public_key)
-                .and_then(|node| node.record.instance.as_ref())
-                .is_some_and(|instance| fleet.managed().contains_key(instance))
+            let record = nodes.by_key(&member.public_key).map(|node| &node.record);
+            // Another key has taken over the instance of a superseded one, and may have been removed with it since.
+            record.is_some_and(|record| {
+                record.instance.as_ref().is_some_and(|instance| {
+                    fleet.managed().contains_key(instance) || record.superseded_by.is_some()
+                })
+            })
         };
         let counts = chain.is_some_and(|chain| {
             chain

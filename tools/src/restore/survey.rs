@@ -256,7 +256,17 @@ impl Survey {
             Some(proven) => known.max(Height(proven.height.0.saturating_sub(1))),
             None => known,
         };
-        let procedure = match args.height.is_some()
+        // A store from before an earlier restore cannot learn its validators, so no recovery would ever start.
+        let is_outdated = |stored: &Stored| {
+            stored.epoch.in_force < timeline && !stored.records.contains_key(&timeline)
+        };
+        let has_old_registry = self.registry.is_some() && is_outdated(&self.stores[0]);
+        if has_old_registry {
+            // The backup's store has the later tokens and bars.
+            self.stores.sort_by_key(is_outdated);
+        }
+        let procedure = match has_old_registry
+            || args.height.is_some()
             || args.timeline.is_some()
             || args.unpack.is_some()
             || self

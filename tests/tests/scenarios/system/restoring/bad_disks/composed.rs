@@ -410,3 +410,21 @@ async fn an_old_store_replaces_a_validator_that_it_never_started() -> anyhow::Re
     })
     .await
 }
+
+#[tokio::test]
+async fn a_registry_from_before_a_restore_is_not_revived() -> anyhow::Result<()> {
+    let loss = DiskLoss::Revert {
+        nodes: 3,
+        with_registry: true,
+    };
+    scripted(Story::of_four(&[Era::Snapshot, Era::Restore], loss)).await
+}
+
+#[tokio::test]
+async fn disks_from_before_a_restore_do_not_block_a_recovery() -> anyhow::Result<()> {
+    let loss = DiskLoss::Revert {
+        nodes: 2,
+        with_registry: false,
+    };
+    scripted(Story::of_four(&[Era::Snapshot, Era::Restore], loss)).await
+}
