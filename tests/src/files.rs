@@ -5,12 +5,12 @@ use std::{fs, os::unix::fs::FileTypeExt, path::Path};
 use anyhow::Context;
 use axolotl_common::genesis::{DEV_CHAIN_ID, chain_config, dev_alloc};
 
-/// Copies a directory with everything in it, permissions included. `to` must not be there yet.
+/// Copies a directory with everything in it, permissions included. `to` must hold no files yet.
 ///
 /// # Errors
 /// When something cannot be read or written.
 pub fn copy_tree(from: &Path, to: &Path) -> anyhow::Result<()> {
-    fs::create_dir(to).with_context(|| format!("making {}", to.display()))?;
+    fs::create_dir_all(to).with_context(|| format!("making {}", to.display()))?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
@@ -23,6 +23,26 @@ pub fn copy_tree(from: &Path, to: &Path) -> anyhow::Result<()> {
     }
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;
     Ok(())
+}
+
+/// Replaces a directory by a copy of it. As with a machine's snapshot, directories keep their inodes, which leases are bound to.
+///
+/// # Errors
+/// When something cannot be read or written.
+pub fn revert_tree(copy: &Path, place: &Path) -> anyhow::Result<()> {
+    fn clear(copy: &Path, place: &Path) -> std::io::Result<()> {
+        for entry in fs::read_dir(place)? {
+            let entry = entry?;
+            match (entry.file_type()?.is_dir(), copy.join(entry.file_name())) {
+                (true, saved) if saved.is_dir() => clear(&saved, &entry.path())?,
+                (true, _) => fs::remove_dir_all(entry.path())?,
+                (false, _) => fs::remove_file(entry.path())?,
+            }
+        }
+        Ok(())
+    }
+    clear(copy, place)?;
+    copy_tree(copy, place)
 }
 
 /// Adds contracts to a genesis template until it exceeds 2 MiB, above which registry and nodes treat it as large.

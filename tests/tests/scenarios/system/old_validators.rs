@@ -69,8 +69,7 @@ async fn replaced_validators_sign_nothing_in_their_old_epoch() -> anyhow::Result
     for process in hands.cluster.node_processes().values() {
         processes::kill(process.pid).await?;
     }
-    hands.cluster.kill_registry().await?;
-    hands.cluster.restart_registry().await?;
+
     for label in &old {
         // The disk stays in the home, so that its votes are compared with those of the copy.
         fs::rename(hands.data(label), hands.data(&format!("{label}.lost")))?;
@@ -89,5 +88,6 @@ async fn replaced_validators_sign_nothing_in_their_old_epoch() -> anyhow::Result
     let next = load::transact(&gateway, 2, START).await?;
     checks::all_present(&hands.cluster.rpcs()?[3..4], &[last, next]).await?;
     hands.cluster.stop().await?;
-    checks::never_signed_twice(hands.cluster.home())
+    checks::never_signed_twice(hands.cluster.home())?;
+    hands.cluster.finish().await
 }

@@ -14,7 +14,7 @@ use axolotl_tests::{
     Acknowledged, checks,
     cluster::START,
     damage::{flip_within, lose_tail, segment},
-    files::copy_tree,
+    files::{copy_tree, revert_tree},
     load,
     monitoring::Monitoring,
     processes::{self, Signal},
@@ -124,8 +124,7 @@ impl Site {
 
     /// Replaces a directory of the home by its snapshot.
     fn revert(&self, part: &str) -> anyhow::Result<()> {
-        fs::remove_dir_all(self.shell.path("chain").join(part))?;
-        copy_tree(
+        revert_tree(
             &self.shell.path("snapshot").join(part),
             &self.shell.path("chain").join(part),
         )
