@@ -23,7 +23,7 @@ use axolotl_network::Network;
 use axolotl_service::tls::Expiry;
 use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     admin::{Readiness, Starting},
@@ -63,6 +63,8 @@ pub(crate) struct Node {
     pub(crate) pace: Pace,
     /// What the process uses of the machine.
     pub(crate) resources: ResourceMeter,
+    /// Has the next heartbeat sent at once.
+    pub(crate) prompt: Arc<Notify>,
     /// Committed transactions, and how long they waited.
     pub(crate) commits: CommitMeter,
     /// Whether new blocks arrive.

@@ -1,17 +1,16 @@
 //! The node as a process: settings, log, limits of the system, exit code.
 
-use std::{io, num::NonZero, path::Path, process::ExitCode, thread};
+use std::{num::NonZero, process::ExitCode, thread};
 
 use axolotl_common::error_chain;
 use axolotl_service::telemetry;
 use axolotl_settings::Faults;
 use rustix::{
-    fs::statvfs,
     process::{Resource, getrlimit, setrlimit},
     thread::disable_transparent_huge_pages,
 };
 
-use crate::{app, config::Config, registry_link::is_final};
+use crate::{app, config::Config, registry_link::is_final, resources::is_disk_full};
 
 /// Libraries that log every vote and every connection at `info`; a filter that names them wins.
 const QUIET_LIBRARIES: &str = "info,arc_malachitebft_core_consensus=warn,arc_malachitebft_core_driver=warn,libp2p_gossipsub=error,libp2p_swarm=warn";
@@ -61,21 +60,6 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
             }
         }
     }
-}
-
-/// Free space below which a disk counts as full: a write fails a little before none is left.
-const MIN_FREE_BYTES: u64 = 1 << 20;
-
-/// Whether a node failed for lack of space. Not every error carries its cause, so the disk is checked too.
-fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
-    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
-    let mut causes = error
-        .chain()
-        .filter_map(|cause| cause.downcast_ref::<io::Error>());
-    causes.any(|cause| full.contains(&cause.kind()))
-        || statvfs(data_dir).is_ok_and(|disk| {
-            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES
-        })
 }
 
 /// Files that a node must be allowed to open: its own, some peers, some clients.

@@ -1,7 +1,8 @@
 //! Reads what this process uses of its machine.
 
 use std::{
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -49,18 +50,28 @@ impl ResourceMeter {
         }
     }
 
-    /// Returns the resources; `None` in the first second, and where the system does not show them.
+    /// Makes the next reading a fresh one.
+    pub(crate) fn expire(&self) {
+        self.last
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .found = None;
+    }
+
+    /// Returns the resources; `None` where the system does not show them. A node on a full disk may not live for a second,
+    /// so the first reading does not wait.
     pub(crate) fn read(&self) -> Option<Resources> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let time = now.saturating_duration_since(last.at);
-        if time < PAUSE {
+        if time < PAUSE && last.found.is_some() {
             return last.found;
         }
+        let time = time.max(PAUSE);
         let pid = std::process::id();
         let cpu = proc_fs::cpu_time(pid)?;
         let used = cpu.saturating_sub(last.cpu);
-        let percent = 100 * used.as_millis() / time.as_millis().max(1);
+        let percent = 100 * used.as_millis() / time.as_millis();
         let disk = rustix::fs::statvfs(&self.data_dir).ok()?;
         *last = Reading {
             at: now,
@@ -78,6 +89,21 @@ impl ResourceMeter {
         };
         last.found
     }
+}
+
+/// Free space below which a disk counts as full: a write fails a little before none is left.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// Whether a node failed for lack of space. Not every error carries its cause, so the disk is checked too.
+pub(crate) fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
+    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+    let mut causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| full.contains(&cause.kind()))
+        || rustix::fs::statvfs(data_dir).is_ok_and(|disk| {
+            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES
+        })
 }
 
 #[cfg(test)]

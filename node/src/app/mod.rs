@@ -38,7 +38,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::{consensus::Consensus, listeners::Listeners, services::Services, storage::Storage};
-use crate::{admin::Readiness, config::Config};
+use crate::{admin::Readiness, config::Config, resources::is_disk_full};
 
 /// Longest time that an orderly shutdown may take.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(8);
@@ -119,6 +119,12 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     };
     let outcome = consensus.root_cause(outcome).await;
     listeners.readiness.send_replace(Readiness::Stopping);
+    if outcome
+        .as_ref()
+        .is_err_and(|error| is_disk_full(error, &config.data_dir))
+    {
+        services.report_full_disk().await;
+    }
     shutdown.cancel();
     if outcome.is_ok() {
         tokio::join!(consensus.engine.hand_over(), services.drain());

@@ -1,6 +1,9 @@
 //! What runs on top of consensus: JSON-RPC, the link to the registry, and the upkeep of the node's data.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::Context;
 use axolotl_engine::engine::HANDOVER_TIMEOUT;
@@ -193,6 +196,15 @@ impl Services {
     pub(super) async fn stop(&mut self) {
         self.tasks.shutdown().await;
     }
+
+    /// Sends a last heartbeat with the free space. Under systemd the registry sees no exit code, and the next start may fail before it
+    /// registers.
+    pub(super) async fn report_full_disk(&self) {
+        const HEARTBEAT_TIME: Duration = Duration::from_millis(500);
+        self.node.resources.expire();
+        self.node.prompt.notify_one();
+        tokio::time::sleep(HEARTBEAT_TIME).await;
+    }
 }
 
 fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: History) -> Node {
@@ -212,6 +224,7 @@ fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: 
         keeps_all_state: config.lookups.is_archive(),
         data: Arc::clone(data),
         pace: Pace::default(),
+        prompt: Arc::default(),
         progress: watch::Sender::default(),
         certificate: config
             .rpc_tls

@@ -63,7 +63,7 @@ impl RegistryLink {
         let (updates, received) = mpsc::channel(QUEUE);
         let (node, registry) = (Arc::clone(&report.node), Arc::clone(&this));
         let (ends, epoch_ends) = watch::channel(Vec::new());
-        let prompt = Arc::new(Notify::new());
+        let prompt = Arc::clone(&node.prompt);
         let label = node.label.clone();
         let (admitted, mut admission) = watch::channel(false);
         tasks.spawn(watch_changes(Arc::clone(&node), Arc::clone(&prompt)));

@@ -5,11 +5,11 @@ fn this_process_uses_something() {
     let dir = tempfile::tempdir().unwrap();
     let (finality, reads) = (FinalityTimes::default(), ReadTimes::default());
     let meter = ResourceMeter::new(dir.path().to_owned(), finality, reads);
-    assert_eq!(meter.read(), None, "too early");
+    let first = meter.read().unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
     // Waiting in a loop uses CPU time.
     let found = loop {
-        match meter.read() {
+        match meter.read().filter(|found| *found != first) {
             Some(found) => break found,
             None => assert!(Instant::now() < deadline, "no reading"),
         }
