@@ -14,8 +14,11 @@ use axolotl_common::registry_api::Notice;
 use axolotl_service::{basic_auth::redacted, http_client::Trust};
 use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
+use tokio::net::lookup_host;
 
 const PROBE: &str = "/readyz";
+/// The gateway, as the other containers of its Compose project reach it.
+const COMPOSE_SERVICE: &str = "gateway:8545";
 /// Longest reason that is shown: a proxy may answer with a whole page.
 const MAX_DETAIL_CHARS: usize = 500;
 
@@ -77,6 +80,19 @@ impl GatewayStatus {
         ) {
             (Ok(Configured::Origin { origin }), _) => {
                 Self::at(&origin, trust, timeout).await.map(Some)
+            }
+            // The configured port is the one that Compose publishes on the host.
+            (Ok(Configured::Port(_)), _) if std::env::var_os("AXOLOTL_IN_COMPOSE").is_some() => {
+                match lookup_host(COMPOSE_SERVICE)
+                    .await
+                    .ok()
+                    .and_then(|mut found| found.next())
+                {
+                    Some(address) => Self::local(address, timeout).await.map(Some),
+                    None => Self::at(&format!("http://{COMPOSE_SERVICE}"), trust, timeout)
+                        .await
+                        .map(Some),
+                }
             }
             (Ok(Configured::Port(port)), Some(host)) => {
                 Self::local((host, port).into(), timeout).await.map(Some)

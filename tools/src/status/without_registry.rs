@@ -3,9 +3,11 @@
 use anyhow::anyhow;
 use axolotl_client::options::{EndpointArgs, RpcTokenArgs};
 use axolotl_common::registry_api::NodeSelfStatus;
+use axolotl_service::registry_urls;
 use axolotl_settings::{Role, Sources};
+use reqwest::Url;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::{task::JoinSet, time::timeout};
 
 use super::StatusArgs;
 use crate::{
@@ -79,12 +81,46 @@ async fn ask_gateway(
             rpc_token_file: setting("RPC_TOKEN_FILE").map(Into::into),
         },
     };
-    let gateway = match (args.gateway.clone(), target) {
-        (None, Target::Local(_)) => target,
-        (url, _) => &Target::Url {
-            url: url.or_else(|| setting("AXOLOTL_RPC"))?,
-        },
+    let gateways = match (args.gateway.clone(), target) {
+        (Some(url), _) => vec![Target::Url { url }],
+        (None, Target::Local(_)) => Vec::new(),
+        (None, Target::Url { url: replicas }) => gateway_urls(&setting("AXOLOTL_RPC")?, replicas)
+            .into_iter()
+            .map(|url| Target::Url { url })
+            .collect(),
     };
-    let rpc = locate::rpc_at(gateway, &endpoint, sources).ok()?;
-    rpc.get("axolotl_status", json!([])).await.ok()
+    let mut calls = JoinSet::new();
+    for gateway in gateways.iter().chain(gateways.is_empty().then_some(target)) {
+        let rpc = locate::rpc_at(gateway, &endpoint, sources).ok()?;
+        calls.spawn(async move { rpc.get("axolotl_status", json!([])).await.ok() });
+    }
+    while let Some(answer) = calls.join_next().await {
+        if let Ok(Some(node)) = answer {
+            return Some(node);
+        }
+    }
+    None
 }
+
+/// Returns the configured gateway, and the same port on each replica's machine: the configured one may be the machine that is off.
+fn gateway_urls(configured: &str, replicas: &str) -> Vec<String> {
+    let beside = |replica: &str| {
+        let (mut gateway, replica) = (Url::parse(configured).ok()?, Url::parse(replica).ok()?);
+        // Without a port it is a load balancer, and its token is not for whatever else listens on those machines.
+        gateway
+            .port()
+            .filter(|_| gateway.host() != replica.host())?;
+        gateway.set_host(replica.host_str()).ok()?;
+        Some(gateway.into())
+    };
+    let replicas = Vec::from_iter(registry_urls::split(replicas));
+    let others = replicas
+        .iter()
+        .copied()
+        .filter(|_| replicas.len() > 1)
+        .filter_map(beside);
+    [configured.to_owned()].into_iter().chain(others).collect()
+}
+
+#[cfg(test)]
+mod tests;
