@@ -17,6 +17,7 @@ pub use self::{
     catch_up::CatchUp,
     changes::{ChangeReport, Review, SeatReport},
     commits::CommitReport,
+    conditions::{CheckLevel, HealthCondition, Severity},
     data::KeptDataStatus,
     directives::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_OWNER_CHANGES_BYTES,
@@ -41,8 +42,8 @@ pub use self::{
     problem::{Problem, RefusalProof, hold_sign_bytes, refusal_sign_bytes},
     proposals::{NO_LIVE_QUORUM, PastChange, ProposalReport, ProposalState, ProposalStatus},
     readiness::{
-        AWAITING_HEARTBEATS, CERTIFICATE_EXPIRING, HALTED, HUNG, Halt, NodeLoss, Readiness,
-        STORE_DEGRADED, UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
+        AWAITING_HEARTBEATS, HALTED, HUNG, Halt, NodeLoss, Readiness, STORE_DEGRADED,
+        UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
     },
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
@@ -78,6 +79,7 @@ mod backups;
 mod catch_up;
 mod changes;
 mod commits;
+mod conditions;
 mod data;
 mod directives;
 mod failure;
@@ -381,9 +383,6 @@ pub struct DamageReport {
     pub block: Option<Height>,
 }
 
-/// Code of the warning that a node lacks a good copy of a block.
-pub const BLOCKS_DAMAGED: &str = "blocks_damaged";
-
 /// Answer to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HealthResponse {
@@ -581,6 +580,9 @@ pub struct StatusResponse {
     pub forming: Option<Notice>,
     /// Obstacles to the registry's work, and what an operator should know; empty when there are none.
     pub warnings: Vec<Notice>,
+    /// All that is wrong, warnings included, as alerts and checks judge it; absent in releases up to 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<Vec<HealthCondition>>,
     /// Work in progress and what the registry waits for, each with its reason; empty at rest.
     pub plan: Vec<Notice>,
     /// The newest decisions, newest first.

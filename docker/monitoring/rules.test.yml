@@ -2,52 +2,28 @@
 rule_files: [rules.yml]
 evaluation_interval: 15s
 tests:
+  # The rules for conditions all have this form; registry/tests/codes compares each with the catalogue.
   - interval: 15s
     input_series:
-      - series: 'axolotl_registry_voting_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '4x8 3x20'
-      - series: 'axolotl_registry_quorum_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '3x40'
-      - series: 'axolotl_registry_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '4x40'
+      - series: 'axolotl_registry_conditions{code="blocks_damaged", severity="critical", alert="AxolotlDiskDamaged", delay="20s"}'
+        values: '_x8 1x20'
+      - series: 'axolotl_registry_conditions{code="spares_missing", severity="info", alert="AxolotlSparesMissing", delay="60s"}'
+        values: '1x40'
     alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlNoFailureTolerated
+      - eval_time: 2m15s
+        alertname: AxolotlDiskDamaged
         exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlNoFailureTolerated
+      - eval_time: 2m30s
+        alertname: AxolotlDiskDamaged
         exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: warning
+          - exp_labels: {code: blocks_damaged, severity: critical, alert: AxolotlDiskDamaged, delay: 20s}
             exp_annotations:
-              summary: One more failure halts the chain
-              description: '3 validators are voting, exactly the quorum'
-              runbook: docs/runbooks.md#axolotlnofailuretolerated
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_voting_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '4x8 2x20'
-      - series: 'axolotl_registry_quorum_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '3x40'
-      - series: 'axolotl_registry_validators{instance="registry:9090", job="axolotl-registry"}'
-        values: '4x40'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlQuorumLost
+              summary: A disk has lost or altered data
+              description: axolotl status explains blocks_damaged
+              runbook: docs/runbooks.md#axolotldiskdamaged
+      - eval_time: 5m
+        alertname: AxolotlSparesMissing
         exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlQuorumLost
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: critical
-            exp_annotations:
-              summary: Quorum lost, no block can be finalised
-              description: '2 validators are voting, too few for a quorum'
-              runbook: docs/runbooks.md#axolotlquorumlost
   - interval: 15s
     input_series:
       - series: 'axolotl_work_waiting_seconds{instance="node1:8080", job="axolotl-node", node="node1"}'
@@ -69,26 +45,6 @@ tests:
               runbook: docs/runbooks.md#axolotlchainhalted
   - interval: 15s
     input_series:
-      - series: 'axolotl_registry_nodes{instance="registry:9090", job="axolotl-registry", state="failed"}'
-        values: '0x8 1x20'
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: AxolotlNodeNotReplaced
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlNodeNotReplaced
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: warning
-              state: failed
-            exp_annotations:
-              summary: A failed node was not replaced within a minute
-              description: 'Failed nodes: 1'
-              runbook: docs/runbooks.md#axolotlnodenotreplaced
-  - interval: 15s
-    input_series:
       - series: 'axolotl_registry_restarts_total{instance="registry:9090", job="axolotl-registry"}'
         values: '0x20 0+1x4 4x80'
     alert_rule_test:
@@ -108,28 +64,6 @@ tests:
               runbook: docs/runbooks.md#axolotlcrashloop
   - interval: 15s
     input_series:
-      - series: 'axolotl_registry_warnings{code="cut_off", instance="registry:9090", job="axolotl-registry"}'
-        values: '_x8 1x20'
-      - series: 'axolotl_registry_warnings{code="open_registration", instance="registry:9090", job="axolotl-registry"}'
-        values: '1x40'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlRegistryFenced
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlRegistryFenced
-        exp_alerts:
-          - exp_labels:
-              code: cut_off
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: critical
-            exp_annotations:
-              summary: The registry is fenced and takes no action
-              description: 'cut_off: see GET /status for details'
-              runbook: docs/runbooks.md#axolotlregistryfenced
-  - interval: 15s
-    input_series:
       - series: 'up{instance="registry:9090", job="axolotl-registry"}'
         values: '1x8 0x30'
     alert_rule_test:
@@ -147,25 +81,6 @@ tests:
               summary: The registry is down
               description: 'registry:9090 is not responding'
               runbook: docs/runbooks.md#axolotlregistrydown
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_runtime_answers{instance="registry:9090", job="axolotl-registry"}'
-        values: '1x8 0x30'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlRuntimeUnreachable
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlRuntimeUnreachable
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: critical
-            exp_annotations:
-              summary: The registry cannot start or replace nodes
-              description: 'The runtime (processes or the Docker engine) is not responding'
-              runbook: docs/runbooks.md#axolotlruntimeunreachable
   - interval: 1m
     input_series:
       - series: 'axolotl_data_free_bytes{instance="node1:8080", job="axolotl-node", node="node1"}'
@@ -186,26 +101,6 @@ tests:
               summary: A disk is predicted to fill up within a day
               description: 'node1 is running out of disk space'
               runbook: docs/runbooks.md#axolotldiskfullwithinaday
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_disk_full_in_seconds{instance="registry:9090", job="axolotl-registry", node="node1"}'
-        values: '691200x60 302400x60'
-    alert_rule_test:
-      - eval_time: 80m
-        alertname: AxolotlDiskFullWithinAWeek
-        exp_alerts: []
-      - eval_time: 100m
-        alertname: AxolotlDiskFullWithinAWeek
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              node: node1
-              severity: warning
-            exp_annotations:
-              summary: A disk is predicted to fill up within a week
-              description: 'node1 has disk space for 3.5 days'
-              runbook: docs/runbooks.md#axolotldiskfullwithinaweek
   - interval: 15s
     input_series:
       - series: 'axolotl_consensus_future_proposals_total{instance="node1:8080", job="axolotl-node", node="node1"}'
@@ -311,47 +206,6 @@ tests:
               runbook: docs/runbooks.md#axolotlcertificateexpiressoon
   - interval: 15s
     input_series:
-      - series: 'axolotl_registry_upgrade{instance="registry:9090", job="axolotl-registry", phase="halted"}'
-        values: '0x12 1x20'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlUpgradeHalted
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlUpgradeHalted
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              phase: halted
-              severity: warning
-            exp_annotations:
-              summary: An upgrade can neither continue nor roll back
-              description: 'registry:9090: axolotl upgrade status names the node'
-              runbook: docs/runbooks.md#axolotlupgradehalted
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_ready_spares{instance="registry:9090", job="axolotl-registry"}'
-        values: '2x12 1x88'
-      - series: 'axolotl_registry_target_spares{instance="registry:9090", job="axolotl-registry"}'
-        values: '2x100'
-    alert_rule_test:
-      - eval_time: 15m
-        alertname: AxolotlSparesMissing
-        exp_alerts: []
-      - eval_time: 20m
-        alertname: AxolotlSparesMissing
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              severity: warning
-            exp_annotations:
-              summary: Fewer spares are ready than desired
-              description: 'Ready spares: 1'
-              runbook: docs/runbooks.md#axolotlsparesmissing
-  - interval: 15s
-    input_series:
       - series: 'axolotl_registry_observers{instance="registry:9090", job="axolotl-registry"}'
         values: '1x80'
       - series: 'axolotl_registry_target_observers{instance="registry:9090", job="axolotl-registry"}'
@@ -373,112 +227,6 @@ tests:
               runbook: docs/runbooks.md#axolotlobserversmissing
   - interval: 15s
     input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="cannot_heal"}'
-        values: '_x12 1x20'
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: AxolotlCannotHeal
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlCannotHeal
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: cannot_heal
-              severity: critical
-            exp_annotations:
-              summary: The registry cannot start a node
-              description: 'registry:9090: GET /status shows the runtime error'
-              runbook: docs/runbooks.md#axolotlcannotheal
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_overdue"}'
-        values: '_x3 1x15 stale'
-    alert_rule_test:
-      - eval_time: 10m
-        alertname: AxolotlBackupOverdue
-        exp_alerts: []
-      - eval_time: 15m
-        alertname: AxolotlBackupOverdue
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: backup_overdue
-              severity: warning
-            exp_annotations:
-              summary: No backup is younger than BACKUP_MAX_AGE
-              description: 'registry:9090: axolotl status shows the age of the last backup'
-              runbook: docs/runbooks.md#axolotlbackupoverdue
-      - eval_time: 21m
-        alertname: AxolotlBackupOverdue
-        exp_alerts: []
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_failed"}'
-        values: '_x3 1x15 stale'
-    alert_rule_test:
-      - eval_time: 10m
-        alertname: AxolotlBackupFailed
-        exp_alerts: []
-      - eval_time: 15m
-        alertname: AxolotlBackupFailed
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: backup_failed
-              severity: warning
-            exp_annotations:
-              summary: The last backup failed
-              description: 'registry:9090: axolotl status shows the cause'
-              runbook: docs/runbooks.md#axolotlbackupfailed
-      - eval_time: 21m
-        alertname: AxolotlBackupFailed
-        exp_alerts: []
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="data_lost"}'
-        values: '_x12 1x20'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlDataLost
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: AxolotlDataLost
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: data_lost
-              severity: critical
-            exp_annotations:
-              summary: The data directory of a running node is gone
-              description: 'registry:9090: do not restart that node; GET /status names it'
-              runbook: docs/runbooks.md#axolotldatalost
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="orphaned_data"}'
-        values: '_x12 1x20'
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: AxolotlOrphanedData
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlOrphanedData
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: orphaned_data
-              severity: critical
-            exp_annotations:
-              summary: The registry has no record of its nodes' chain
-              description: 'registry:9090: restore the registry, adopt the chain, or wipe it'
-              runbook: docs/runbooks.md#axolotlorphaneddata
-  - interval: 15s
-    input_series:
       - series: 'axolotl_registry_store_available{instance="registry:9090", job="axolotl-registry"}'
         values: '1x11 0x20'
       - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="no_standby"}'
@@ -498,98 +246,6 @@ tests:
               summary: A registry replica cannot use etcd
               description: 'registry:9090 cannot heal the chain'
               runbook: docs/runbooks.md#axolotlstoreunavailable
-      - eval_time: 1m
-        alertname: AxolotlNoStandbyRegistry
-        exp_alerts: []
-      - eval_time: 6m
-        alertname: AxolotlNoStandbyRegistry
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: no_standby
-              severity: warning
-            exp_annotations:
-              summary: The registry has no standby
-              description: 'registry:9090 is the only replica'
-              runbook: docs/runbooks.md#axolotlnostandbyregistry
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_healing_blocked{code="shut_down"}'
-        values: 1x10
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: AxolotlHealingBlocked
-        exp_alerts: []
-      - eval_time: 6m
-        alertname: AxolotlHealingBlocked
-        exp_alerts:
-          - exp_labels:
-              code: shut_down
-              severity: critical
-            exp_annotations:
-              summary: Healing is off, or waits for a person
-              description: 'shut_down: axolotl status shows the cause'
-              runbook: docs/runbooks.md#axolotlhealingblocked
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_warnings{code="zone_at_risk"}'
-        values: 1x10
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: AxolotlZoneAtRisk
-        exp_alerts: []
-      - eval_time: 6m
-        alertname: AxolotlZoneAtRisk
-        exp_alerts:
-          - exp_labels:
-              code: zone_at_risk
-              severity: warning
-            exp_annotations:
-              summary: The loss of one zone would need an operator
-              description: 'zone_at_risk: axolotl status shows the cause'
-              runbook: docs/runbooks.md#axolotlzoneatrisk
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_warnings{code="store_degraded"}'
-        values: 1x10
-    alert_rule_test:
-      - eval_time: 30s
-        alertname: AxolotlStoreDegraded
-        exp_alerts: []
-      - eval_time: 6m
-        alertname: AxolotlStoreDegraded
-        exp_alerts:
-          - exp_labels:
-              code: store_degraded
-              severity: warning
-            exp_annotations:
-              summary: An etcd member is down
-              description: 'store_degraded: axolotl status shows the cause'
-              runbook: docs/runbooks.md#axolotlstoredegraded
-  - interval: 1m
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_lagging"}'
-        values: '_x3 1x5 stale'
-    alert_rule_test:
-      - eval_time: 3m
-        alertname: AxolotlBackupLagging
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: AxolotlBackupLagging
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: backup_lagging
-              severity: warning
-            exp_annotations:
-              summary: The continuous backup is behind or failing
-              description: 'registry:9090: axolotl status shows the last archived block and the cause'
-              runbook: docs/runbooks.md#axolotlbackuplagging
-      - eval_time: 11m
-        alertname: AxolotlBackupLagging
-        exp_alerts: []
   - interval: 1m
     input_series:
       - series: 'axolotl_rpc_token_file_valid{instance="gateway:8545", job="axolotl-gateway"}'
@@ -615,30 +271,12 @@ tests:
   # A zone is under maintenance. After 20 minutes, one more of everything fails elsewhere.
   - interval: 1m
     input_series:
-      - series: 'axolotl_registry_validators{instance="m1", job="axolotl-registry"}'
-        values: '4x20 7x20'
-      - series: 'axolotl_registry_voting_validators{instance="m1", job="axolotl-registry"}'
-        values: '3x20 5x20'
-      - series: 'axolotl_registry_quorum_validators{instance="m1", job="axolotl-registry"}'
-        values: '3x20 5x20'
-      - series: 'axolotl_registry_ready_spares{instance="m1", job="axolotl-registry"}'
-        values: '1x20 0x20'
-      - series: 'axolotl_registry_target_spares{instance="m1", job="axolotl-registry"}'
-        values: '2x41'
       - series: 'axolotl_registry_observers{instance="m1", job="axolotl-registry"}'
         values: '1x20 0x20'
       - series: 'axolotl_registry_target_observers{instance="m1", job="axolotl-registry"}'
         values: '2x41'
-      - series: 'axolotl_registry_nodes{state="failed", instance="m1", job="axolotl-registry"}'
-        values: '3x20 6x20'
-      - series: 'axolotl_registry_maintenance_nodes{kind="validator", instance="m1", job="axolotl-registry"}'
-        values: '1x41'
-      - series: 'axolotl_registry_maintenance_nodes{kind="spare", instance="m1", job="axolotl-registry"}'
-        values: '1x41'
       - series: 'axolotl_registry_maintenance_nodes{kind="observer", instance="m1", job="axolotl-registry"}'
         values: '1x41'
-      - series: 'axolotl_registry_maintenance_nodes{kind="failed", instance="m1", job="axolotl-registry"}'
-        values: '3x41'
       - series: 'up{instance="m2", job="axolotl-registry"}'
         values: '1x20 0x20'
       - series: 'up{instance="m3", job="axolotl-registry"}'
@@ -650,71 +288,7 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
-          - labels: '{alertname="AxolotlNoFailureTolerated"}'
-            value: 1
-          - labels: '{alertname="AxolotlNodeNotReplaced"}'
-            value: 1
-          - labels: '{alertname="AxolotlSparesMissing"}'
-            value: 1
           - labels: '{alertname="AxolotlObserversMissing"}'
             value: 1
           - labels: '{alertname="AxolotlRegistryDown"}'
             value: 2
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_warnings{code="maintenance_expired"}'
-        values: '_x8 1x20'
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: AxolotlMaintenanceExpired
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: AxolotlMaintenanceExpired
-        exp_alerts:
-          - exp_labels:
-              code: maintenance_expired
-              severity: warning
-            exp_annotations:
-              summary: The maintenance of a zone has expired
-              description: 'maintenance_expired: axolotl status names the zone'
-              runbook: docs/runbooks.md#axolotlmaintenanceexpired
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="blocks_repaired"}'
-        values: '_x12 1x20'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlDiskDamaged
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: AxolotlDiskDamaged
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: blocks_repaired
-              severity: warning
-            exp_annotations:
-              summary: A disk has lost or altered data
-              description: 'registry:9090: axolotl status explains blocks_repaired'
-              runbook: docs/runbooks.md#axolotldiskdamaged
-  - interval: 15s
-    input_series:
-      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="head_in_future"}'
-        values: '_x12 1x20'
-    alert_rule_test:
-      - eval_time: 2m
-        alertname: AxolotlHeadInFuture
-        exp_alerts: []
-      - eval_time: 3m
-        alertname: AxolotlHeadInFuture
-        exp_alerts:
-          - exp_labels:
-              instance: 'registry:9090'
-              job: axolotl-registry
-              code: head_in_future
-              severity: warning
-            exp_annotations:
-              summary: The timestamp of the last block lies in the future
-              description: 'registry:9090: axolotl status explains head_in_future'
-              runbook: docs/runbooks.md#axolotlheadinfuture

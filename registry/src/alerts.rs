@@ -9,7 +9,7 @@
 pub mod book;
 pub(crate) mod journal;
 pub mod message;
-mod runbooks;
+
 pub mod sender;
 
 use std::{fmt, time::Duration};

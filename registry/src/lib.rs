@@ -31,7 +31,6 @@ pub mod etcd;
 pub mod http;
 pub mod join_token;
 mod local_lease;
-pub mod margin;
 pub mod metrics;
 pub mod openapi;
 pub mod reconciler;

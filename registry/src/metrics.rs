@@ -14,7 +14,10 @@ use axolotl_common::{
     registry_api::{Event, NodeState, NodeStatus, Role, StatusResponse, UpgradePhase},
 };
 use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
-use axolotl_registry_core::types::backup::StoredBackup;
+use axolotl_registry_core::{
+    conditions::{QuorumMargin, planned_absences},
+    types::backup::StoredBackup,
+};
 use axolotl_service::tls::Expiry;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
@@ -22,10 +25,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{
-    margin::{QuorumMargin, planned_absences},
-    replica::metrics::{ReplicaMetrics, declare_halted},
-};
+use crate::replica::metrics::{ReplicaMetrics, declare_halted};
 
 type Level = Gauge<u64, AtomicU64>;
 
@@ -48,6 +48,14 @@ struct StatusLabel {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CodeLabel {
     code: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ConditionLabels {
+    code: String,
+    severity: &'static str,
+    alert: String,
+    delay: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -133,6 +141,7 @@ struct Series {
     replacements: Histogram,
     recoveries: Histogram,
     warnings: Family<CodeLabel, Level>,
+    conditions: Family<ConditionLabels, Level>,
     healing_blocked: Family<CodeLabel, Level>,
     halted: Level,
     zones: Family<ZoneLabels, Level>,
@@ -169,6 +178,7 @@ impl Default for Series {
             replacements: Histogram::new(HEALING_BUCKETS),
             recoveries: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
+            conditions: Family::default(),
             healing_blocked: Family::default(),
             halted: Level::default(),
             zones: Family::default(),
@@ -254,6 +264,12 @@ impl Series {
             &[],
             "Time from the first ballot of a recovery until its epoch is in force",
             self.recoveries.clone(),
+        );
+        catalog.gauge(
+            "axolotl_registry_conditions",
+            &["code", "severity", "alert", "delay"],
+            "Conditions in GET /status, each with the alert that it raises after its delay",
+            self.conditions.clone(),
         );
         catalog.gauge(
             "axolotl_registry_warnings",
@@ -421,6 +437,16 @@ impl Series {
                 let code = notice.code.clone();
                 family.get_or_create(&CodeLabel { code }).set(1);
             }
+        }
+        self.conditions.clear();
+        for condition in status.conditions.iter().flatten() {
+            let labels = ConditionLabels {
+                code: condition.code.clone(),
+                severity: condition.severity.code(),
+                alert: condition.alert.clone().unwrap_or_default(),
+                delay: format!("{}s", condition.delay_s),
+            };
+            self.conditions.get_or_create(&labels).inc();
         }
         self.zones.clear();
         for found in status.zones.iter().flat_map(|zones| &zones.zones) {

@@ -321,11 +321,11 @@ def test_owners_are_shown_with_their_seats_spares_and_warnings(open_page):
     for label, owner in zip(labels, ["acme", "acme", "birch", "birch"]):
         seen["nodes"][label] |= {"owner": owner, "voting": label != labels[3]}
     seen["owners"] = [{"name": name, "key": "0x" + "ab" * 32, "seats": 2, "spares": spares} for name, spares in [("acme", 1), ("birch", 0)]]
-    seen["warnings"] = [{"code": "owner_share", "message": f"{name} holds 2 of 4 seats"} for name in ["acme", "birch"]]
+    seen["conditions"] = [{"code": "owner_share", "message": f"{name} holds 2 of 4 seats"} for name in ["acme", "birch"]]
     page = open_page(answers=answers_with(seen))
     expect(page.locator("#owners td:nth-child(-n+3)")).to_have_text(["acme", "2 of 2", "1", "birch", "1 of 2", "0"])
     expect(page.locator(f"tr[data-node={labels[2]}] .owner:visible")).to_have_text("birch")
-    expect(page.locator("#notices p")).to_have_text([warning["message"] for warning in seen["warnings"]])
+    expect(page.locator("#notices p")).to_have_text([warning["message"] for warning in seen["conditions"]])
 
 
 def test_a_proposal_is_shown_with_its_state_and_approvers(open_page):

@@ -17,8 +17,9 @@ use axolotl_client::{
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
-    NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
+    CheckLevel, NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
 };
+use axolotl_registry_core::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::Sources;
 use clap::Args;
 
@@ -34,12 +35,12 @@ pub struct StatusArgs {
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
-    /// Exit with 1 if the gateway is not ready, blocks have stopped, the quorum is lost, fewer nodes than the target are healthy, a spare
-    /// is not ready, healing is off or blocked, or a maintenance has expired. Nodes of a zone under maintenance may be absent.
+    /// Exit with 1 if a critical condition holds, the gateway is not ready, a node or spare is missing, or a maintenance has expired.
+    /// Nodes of a zone under maintenance may be absent.
     #[arg(long)]
     check: bool,
-    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, a zone is under maintenance,
-    /// a certificate is due for renewal, a backup fails, or the loss of one of several zones would need an operator.
+    /// With --check: also exit with 1 if the chain is not ready for the next failure, as when a seat, an etcd member or a backup is
+    /// missing. docs/codes.md lists the conditions.
     #[arg(long, requires = "check")]
     strict: bool,
     #[command(flatten)]
@@ -76,15 +77,19 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let trust = rpc_trust(&target, sources);
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
-        None => GatewayStatus::of(&registry, trust, args.timeout).await?,
+        None => GatewayStatus::of(&registry, sources.is_in_compose, trust, args.timeout).await?,
     };
     let mut faults = Vec::new();
     if args.check {
-        faults = readiness::faults(&registry::read_status(value.clone())?, args.strict);
-        faults.extend(
-            gateway
-                .iter()
-                .flat_map(|gateway| readiness::gateway_faults(gateway, args.strict)),
+        let check = if args.strict {
+            CheckLevel::Strict
+        } else {
+            CheckLevel::Check
+        };
+        faults = readiness::faults(
+            &registry::read_status(value.clone())?,
+            gateway.as_ref(),
+            check,
         );
     }
     if args.output.json {
@@ -128,21 +133,15 @@ fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
         let text = format!(
             "the supervisor is gone, so a crashed registry would stay down; run `axolotl up --detach --home {home}`"
         );
-        blocked.push(serde_json::to_value(Notice::new("no_supervisor", text))?);
+        let why = Notice::new("no_supervisor", text);
+        blocked.push(serde_json::to_value(&why)?);
+        if let Some(serde_json::Value::Array(all)) = status.get_mut("conditions") {
+            all.push(serde_json::to_value(conditions::raise(
+                &ChainFault::HealingBlocked { why },
+            ))?);
+        }
     }
     Ok(())
-}
-
-/// Whether as many nodes as the target are healthy, not counting spares and observers.
-pub(crate) fn has_target_nodes(status: &StatusResponse) -> bool {
-    let nodes = status.nodes.values().filter(|node| node.is_healthy);
-    let observers = nodes
-        .clone()
-        .filter(|node| node.role == Role::Observer)
-        .count();
-    let unseated = nodes.filter(|node| matches!(node.role, Role::Learner | Role::Standby));
-    status.healthy_nodes
-        >= status.target_nodes + observers + unseated.count().min(status.spares.target)
 }
 
 /// Returns how many spares are ready, if any are desired.
@@ -218,6 +217,15 @@ pub(crate) fn render(
             status.max_nodes
         ),
     );
+    if let Some(margin) =
+        QuorumMargin::of(status).filter(|margin| margin.validators < status.target_nodes)
+    {
+        let words = format!(
+            "{} of {} seats filled",
+            margin.validators, status.target_nodes
+        );
+        line(&mut text, &Colour::Yellow.paint(&words, colours));
+    }
     if let Some(spares) = spares_ready(status) {
         let colour = match status.spares.ready < status.spares.target {
             true => Colour::Yellow,
@@ -410,11 +418,13 @@ pub(crate) fn render(
     text
 }
 
-/// Returns the warnings that ask for action. Three zones cannot avoid a full one, and its own line says what it would cost.
+/// Returns the warnings that are conditions, and so ask for action.
 pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice> {
-    status.warnings.iter().filter(|warning| {
-        warning.code != "full_zone" || warning.field("loss").is_some_and(|loss| loss == "stop")
-    })
+    let conditions = conditions::of(status);
+    status
+        .warnings
+        .iter()
+        .filter(move |warning| conditions.iter().any(|one| one.notice() == **warning))
 }
 
 /// Returns a line about the disk that is full first, and one about the full copies, where there are any.
@@ -640,6 +650,7 @@ mod tests {
         let expected = "\
 Chain 7777, height 128, epoch 0, leader node2
 2 of 2 nodes healthy; target 4 (from 2 to 10)
+2 of 4 seats filled
 Quorum 3: blocks can be finalised
 Gateway: not checked; name it with --gateway
 
@@ -728,11 +739,11 @@ node10  -      -       -          -      -        -             -       -       
         let mut status = status();
         status.target_nodes = 2;
         status.nodes.get_mut(&NodeId::numbered(10)).unwrap().role = Role::Standby;
-        assert!(has_target_nodes(&status));
+        assert!(conditions::has_target_nodes(&status, |_| false));
         (status.spares.ready, status.spares.target) = (1, 2);
-        assert!(!has_target_nodes(&status));
+        assert!(!conditions::has_target_nodes(&status, |_| false));
         status.target_nodes = 1;
-        assert!(has_target_nodes(&status));
+        assert!(conditions::has_target_nodes(&status, |_| false));
         let text = render(&status, None, now(), false);
         assert!(text.contains("\n1 of 2 spares ready\n"), "{text}");
     }
@@ -759,7 +770,8 @@ node10  -      -       -          -      -        -             -       -       
             let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
             status.maintenance = serde_json::from_value(shown).unwrap();
             status.consensus_possible = has_quorum;
-            let found = [false, true].map(|strict| readiness::faults(&status, strict).len());
+            let found = [CheckLevel::Check, CheckLevel::Strict]
+                .map(|check| readiness::faults(&status, None, check).len());
             assert_eq!(found, faults, "{phase} {nodes}");
             assert!(render(&status, None, now(), false).contains("\nMaintenance: zone a "));
         }
@@ -775,8 +787,11 @@ node10  -      -       -          -      -        -             -       -       
         ] {
             let mut status = status();
             (status.target_nodes, status.warnings) = (2, vec![Notice::new(code, "text")]);
-            assert_eq!(readiness::faults(&status, false), []);
-            assert_eq!(readiness::faults(&status, true), status.warnings);
+            assert_eq!(readiness::faults(&status, None, CheckLevel::Check), []);
+            assert_eq!(
+                readiness::faults(&status, None, CheckLevel::Strict),
+                status.warnings
+            );
         }
     }
 

@@ -25,9 +25,6 @@ pub const UNFIT_CONFLICT: &str = "unfit_conflict";
 /// Code with which a validator reports that the registry holds it.
 pub const UNFIT_OLD_COPY: &str = "unfit_old_copy";
 
-/// Code of the warning that a TLS certificate is due for renewal.
-pub const CERTIFICATE_EXPIRING: &str = "certificate_expiring";
-
 /// No block has become final for longer than the chain's timing explains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Halt {

@@ -353,3 +353,12 @@ fn a_validator_whose_votes_are_lost_is_found_silent_by_all_others_and_nobody_els
         }
     }
 }
+
+#[test]
+fn the_strict_check_fails_while_a_seat_waits_for_approval() {
+    for seed in sim::seeds(3) {
+        // The seat is never filled, so the run ends at its deadline. A check that passed would have ended it as `green`.
+        let (violation, _) = run(sim::fleets::seat_unapproved(seed)).err().unwrap();
+        assert_eq!(violation.invariant, "progress", "seed {seed}");
+    }
+}

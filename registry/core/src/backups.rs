@@ -16,6 +16,8 @@ use crate::{
     types::{
         backup::{BackupRules, NewestBackups, StoredBackup},
         effect::Output,
+        policy::Declaration,
+        policy::Policy,
         stored::Write,
         text::rfc3339,
     },
@@ -58,6 +60,28 @@ const fn kind(state_only: bool) -> &'static str {
     match state_only {
         true => "state-only",
         false => "full",
+    }
+}
+
+impl BackupWarning {
+    /// Declares each warning as a condition.
+    pub fn declarations() -> Vec<Declaration> {
+        let risk = |alert| Policy::warning(alert).fails_strict();
+        vec![
+            risk("AxolotlBackupOverdue").of(&Self::BackupOverdue {
+                newest: Some("2026-01-01T03:00:00Z".to_owned()),
+                state_only: false,
+            }),
+            risk("AxolotlBackupFailed").of(&Self::BackupFailed {
+                state_only: false,
+                cause: "no node provided the chain".to_owned(),
+            }),
+            risk("AxolotlBackupLagging").of(&Self::BackupLagging {
+                height: Some(Height(128)),
+                lag_seconds: 45,
+                cause: Some("the disk is full".to_owned()),
+            }),
+        ]
     }
 }
 

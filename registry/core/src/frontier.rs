@@ -93,7 +93,10 @@ pub(crate) fn unreached_archive(state: &State) -> Option<&ArchiveEnd> {
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
 pub(crate) fn fence(state: &State, now: Now) -> Option<Fence> {
     if let Some(height) = state.archives.fork() {
-        return Some(Fence::Forked { height });
+        return Some(Fence::Forked {
+            height,
+            platform: state.rules.platform,
+        });
     }
     let (chain, archived) = (
         state.membership.chain()?,
@@ -106,6 +109,7 @@ pub(crate) fn fence(state: &State, now: Now) -> Option<Fence> {
     let is_certain = heard == chain.validators.len()
         || (heard > 0 && now >= state.rules.timings.unhealthy_after);
     is_certain.then(|| Fence::OldCopy {
+        platform: state.rules.platform,
         epoch: archived.epoch,
         timeline: archived
             .timeline

@@ -24,7 +24,7 @@ use axolotl_common::{
 
 use self::fact::{Dated, Fact};
 pub(crate) use self::{
-    fact::{Trigger, epoch_of, field},
+    fact::{Trigger, epoch_of},
     timeline::Timeline,
 };
 use crate::types::{effect::Count, occurrence::Occurrence};

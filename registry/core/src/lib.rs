@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `owner` | [`Core`]: dispatches each input |
 //! | `handlers` | change the state in response to an input |
+//! | [`conditions`] | what is wrong, for alerts and checks |
 //! | `views` | render the state for the HTTP API |
 //! | `observe` | derive the inputs of the planner and of recoveries |
 //! | [`readiness`] | what an outage would cause |
@@ -39,6 +40,7 @@
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
 mod backups;
+pub mod conditions;
 pub mod endorsements;
 pub mod failover;
 pub mod fleet;

@@ -123,4 +123,6 @@ axolotl_common::mutants! {
     LaterArchiveIgnored,
         /// Validators of an epoch that the store lacks are not shown the archive's last certificate.
         ArchivedHeadWithheld,
+        /// The strict check counts healthy nodes instead of seats.
+        SeatsNotCounted,
 }

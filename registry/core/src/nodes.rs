@@ -170,6 +170,7 @@ impl Nodes {
                     heard_ms: heard.map_or(0, |_| record.registered_ms),
                     hung_since: None,
                     free_bytes: None,
+                    disk_id: None,
                     counter: record.counter,
                     beat: None,
                     head: Height(0),
@@ -323,10 +324,11 @@ impl Nodes {
             .as_ref()
             .is_some_and(|why| why.code == HUNG)
             .then_some(since);
-        live.free_bytes = beat
-            .resources
-            .filter(|found| found.disk_total_bytes > 0)
-            .map(|found| found.disk_free_bytes);
+        // A node of release 0.5 reports no resources in its first second, which must not end the alert about its disk.
+        if let Some(found) = beat.resources.filter(|found| found.disk_total_bytes > 0) {
+            live.free_bytes = Some(found.disk_free_bytes);
+            live.disk_id = Some(found.disk_id).filter(|id| *id != 0);
+        }
         live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
         let before = live.beat.as_ref().map(|(_, before)| before);
         let was_fetching =
@@ -404,6 +406,8 @@ pub struct Live {
     pub head: Height,
     /// Free space on its disk, likewise.
     pub free_bytes: Option<u64>,
+    /// The file system of that report.
+    pub(crate) disk_id: Option<u32>,
     /// Since when its heartbeats say that it is hung.
     pub hung_since: Option<Now>,
     /// Requests that the node may still make.

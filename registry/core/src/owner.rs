@@ -20,7 +20,7 @@ use axolotl_common::{
 };
 
 use crate::{
-    Now, frontier,
+    Now, conditions, frontier,
     handlers::{
         announce::{Announced, Announcer},
         disks as disk_reports, endorsing, halts, healing,
@@ -563,7 +563,9 @@ impl Core {
                     .map(Notice::from),
             );
             let spares = warnings::spare_warning(&core.state, at.now);
-            let found = spares.into_iter().chain(core.reports.warnings());
+            let found = spares
+                .into_iter()
+                .chain(core.reports.warnings(core.state.rules.platform));
             warnings.extend(core.unexplained(found, at.now));
             warnings.extend(
                 disks::disk_warnings(&core.state, at.now, core.backup_bytes, &core.unexpanded)
@@ -607,7 +609,9 @@ impl Core {
             {
                 overview.maintenance = Some(maintenance_view::shown(&check, reservation));
             }
-            status::status(&core.state, at.now, overview)
+            let mut status = status::status(&core.state, at.now, overview);
+            status.conditions = Some(conditions::evaluate(&status));
+            status
         })
     }
 

@@ -8,10 +8,8 @@ use axolotl_common::{
 };
 
 use crate::{
-    Now,
-    incidents::field,
-    mutant,
-    types::{effect::Output, occurrence::Occurrence},
+    Now, mutant,
+    types::{effect::Output, logged::LoggedEvent, occurrence::Occurrence},
 };
 
 /// The registry plans at least every ten seconds. During a longer gap it was paused, and could not hear of blocks.
@@ -60,30 +58,25 @@ impl ChainProgress {
 
     /// Takes over the last halt from the stored events, oldest first.
     pub(crate) fn recall(&mut self, events: &[Event], wall_ms: u64) {
-        let Some(place) = events
-            .iter()
-            .rposition(|event| event.code == "blocks_stopped")
-        else {
+        for event in events.iter().rev() {
+            match LoggedEvent::of(event) {
+                Some(LoggedEvent::BlocksResumed { height }) => self.logged = Some(height),
+                Some(LoggedEvent::BlocksStopped {
+                    epoch,
+                    height,
+                    seconds,
+                }) => {
+                    let logged_ms = event.time.parse().map_or(wall_ms, |time: jiff::Timestamp| {
+                        time.as_millisecond().unsigned_abs()
+                    });
+                    self.age = Duration::from_secs(seconds)
+                        + Duration::from_millis(wall_ms.saturating_sub(logged_ms));
+                    (self.epoch, self.height) = (epoch, height);
+                    (self.logged, self.is_halted) = (Some(height), true);
+                }
+                _ => continue,
+            }
             return;
-        };
-        let stopped = &events[place];
-        self.logged = field(stopped, "/height");
-        let resumed = events[place..]
-            .iter()
-            .find(|event| event.code == "blocks_resumed");
-        if let Some(resumed) = resumed {
-            self.logged = field(resumed, "/height");
-        } else {
-            let logged_ms = stopped
-                .time
-                .parse()
-                .map_or(wall_ms, |time: jiff::Timestamp| {
-                    time.as_millisecond().unsigned_abs()
-                });
-            self.age = Duration::from_secs(field(stopped, "/seconds").unwrap_or(0))
-                + Duration::from_millis(wall_ms.saturating_sub(logged_ms));
-            self.epoch = field(stopped, "/epoch").unwrap_or_default();
-            (self.height, self.is_halted) = (self.logged.unwrap_or_default(), true);
         }
     }
 

@@ -357,6 +357,22 @@ impl State {
             }
     }
 
+    /// Whether a node has reported a full disk, or another one has for the same disk.
+    pub(crate) fn has_full_disk(&self, node: &Node) -> bool {
+        let disk = |node: &Node| Some((node.live.disk_id?, self.failure_domain(&node.record)));
+        let mut full = self
+            .nodes
+            .all()
+            .values()
+            .filter(|other| other.full_disk().is_some() && self.is_trusted(&other.record));
+        node.full_disk().is_some()
+            || full.any(|other| {
+                disk(other).is_some()
+                    && disk(other) == disk(node)
+                    && other.live.heard >= node.live.heard
+            })
+    }
+
     /// Whether a node would be of use after a restart of its machine: nobody has removed or succeeded it, and it is fit to vote.
     pub(crate) fn is_expected_back(&self, node: &Node) -> bool {
         let record = &node.record;

@@ -15,7 +15,7 @@ use axolotl_registry::{
     runtime::{NodeFile, PortBases},
     signing::SigningCommand,
 };
-use axolotl_registry_core::{Rules, Timings};
+use axolotl_registry_core::{Rules, Timings, types::platform::Platform};
 use axolotl_service::{
     password,
     telemetry::{LogFormat, parse_filter},
@@ -470,6 +470,12 @@ impl ServeArgs {
                 }
             },
             trust: self.recovery_trust,
+            platform: match self.runtime {
+                RuntimeKind::Process => Platform::Processes,
+                RuntimeKind::Docker => Platform::Docker,
+                RuntimeKind::Kubernetes => Platform::Kubernetes,
+                RuntimeKind::None => Platform::Machines,
+            },
             open_registration: self.registration,
             template_differences: None,
             plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,

@@ -54,14 +54,17 @@ impl Journal {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::book::Severity, *};
+    use axolotl_common::registry_api::Notice;
+    use axolotl_registry_core::conditions::raise;
+
+    use super::*;
 
     /// The first format, as the store holds it.
     const STORED: &str = r#"[{"alert":{"status":"firing","severity":"warning","code":"no_standby","message":"alone"},"delivered":true}]"#;
 
     #[test]
     fn a_condition_is_kept_until_its_resolution_is_delivered() {
-        let firing = Alert::firing(Severity::Warning, "no_standby", "alone".to_owned());
+        let firing = Alert::from(raise(Notice::new("no_standby", "alone")));
         let resolved = Alert {
             status: AlertStatus::Resolved,
             ..firing.clone()

@@ -5,10 +5,7 @@ use hmac::{Hmac, Mac};
 use serde::Serialize;
 use sha2::Sha256;
 
-use super::{
-    book::{Alert, AlertStatus, Severity},
-    runbooks,
-};
+use super::book::{Alert, AlertStatus, Severity};
 
 /// Header with the signature: `sha256=` and the HMAC-SHA256 of the body in hexadecimal digits.
 pub const SIGNATURE_HEADER: &str = "axolotl-signature";
@@ -47,7 +44,7 @@ pub fn body(format: Format, id: &str, time: &str, alert: &Alert) -> Vec<u8> {
             id,
             time,
             alert,
-            runbook: runbooks::link(alert),
+            runbook: alert.runbook(),
         }),
         Format::Slack => serde_json::to_vec(&SlackMessage { text: line(alert) }),
     };
@@ -64,11 +61,7 @@ fn line(alert: &Alert) -> String {
     // Slack reads <…> as links and mentions; these three are its escapes.
     let message = alert.message.replace('&', "&amp;");
     let message = message.replace('<', "&lt;").replace('>', "&gt;");
-    format!(
-        "*{head}*: {message} (`{}`) {}",
-        alert.code,
-        runbooks::link(alert)
-    )
+    format!("*{head}*: {message} (`{}`) {}", alert.code, alert.runbook())
 }
 
 /// Returns the value of [`SIGNATURE_HEADER`].

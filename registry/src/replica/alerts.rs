@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axolotl_common::registry_api::Halt;
+use axolotl_registry_core::conditions::{ChainFault, raise};
 use tokio::{
     sync::{mpsc, watch},
     time::sleep,
@@ -10,11 +11,7 @@ use tokio::{
 
 use super::Leadership;
 use crate::{
-    alerts::{
-        AlertSettings,
-        book::{Alert, AlertBook, Severity},
-        sender::Sender,
-    },
+    alerts::{AlertSettings, book::AlertBook, sender::Sender},
     metrics::Metrics,
 };
 
@@ -39,14 +36,17 @@ pub async fn run(
     let watching = async {
         loop {
             let condition = match &*leadership.borrow() {
-                Leadership::Unknown(cause) => {
-                    let text = format!("a registry replica cannot heal the chain: {cause}");
-                    Some(Alert::firing(Severity::Critical, "store_unavailable", text))
-                }
+                Leadership::Unknown(cause) => Some(ChainFault::StoreUnavailable {
+                    cause: cause.to_string(),
+                }),
                 _ => None,
             };
-            let halted = halt.borrow().as_ref().map(Alert::halted);
-            for alert in book.follow(started.elapsed(), halted.into_iter().chain(condition)) {
+            let halted = halt.borrow().clone().map(ChainFault::Halted);
+            let alerts = book.follow(
+                started.elapsed(),
+                halted.iter().chain(&condition).map(raise),
+            );
+            for alert in alerts {
                 // The sender outlives this loop.
                 let _ = queue.send(alert).await;
             }

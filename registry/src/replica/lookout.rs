@@ -63,8 +63,8 @@ impl KnownNodes {
         }
     }
 
-    /// Returns the remedy, by the peers that one node reaches.
-    fn remedy(&self, witness: &NodeSelfStatus) -> Remedy {
+    /// Returns the remedy, by the peers that one node reaches. `own` is this replica, whose machine is not off.
+    fn remedy(&self, witness: &NodeSelfStatus, own: &Url) -> Remedy {
         let reached = Vec::from_iter(
             witness
                 .reachable
@@ -76,7 +76,16 @@ impl KnownNodes {
             .nodes
             .iter()
             .partition(|node| reached.contains(&node.peer_id));
-        let is_off = |zone: &Zone| up.iter().all(|node| node.zone.as_ref() != Some(zone));
+        let is_here = |node: &&&KnownNode| {
+            node.url
+                .parse::<Url>()
+                .is_ok_and(|url| url.host() == own.host())
+        };
+        let is_off = |zone: &Zone| {
+            up.iter()
+                .chain(down.iter().filter(is_here))
+                .all(|node| node.zone.as_ref() != Some(zone))
+        };
         let silent = down
             .iter()
             .filter(|node| node.is_validator)
@@ -154,7 +163,7 @@ impl Lookout {
         self.halt.send_modify(|halt| match witness.halted.clone() {
             Some(found) => {
                 *halt = Some(Halt {
-                    advice: Some(Notice::from(&known.remedy(&witness))),
+                    advice: Some(Notice::from(&known.remedy(&witness, &self.own))),
                     ..*found
                 });
             }

@@ -66,32 +66,6 @@ pub(crate) fn crashes() -> Vec<Notice> {
     ])
 }
 
-pub(crate) fn fences() -> Vec<Notice> {
-    notices([
-        Fence::OldCopy {
-            epoch: Epoch(4),
-            timeline: None,
-        },
-        Fence::OldCopy {
-            epoch: Epoch(4),
-            timeline: Some(Epoch(4)),
-        },
-        Fence::Forked { height: Height(25) },
-        Fence::OrphanedData {
-            nodes: vec![node(5), node(6)],
-        },
-        Fence::TakeOverNeeded,
-        Fence::ForeignGenesis { genesis: genesis() },
-        Fence::OldStore { reported: Epoch(3) },
-        Fence::Refused {
-            by: vec![(node(1), 7), (node(2), 7)],
-        },
-        Fence::NoLease,
-        Fence::CutOff,
-        Fence::ShuttingDown,
-    ])
-}
-
 pub(crate) fn waiting() -> Vec<Notice> {
     let why = || Reason::Silent { seconds: Some(12) };
     let (change, voting) = (SeatChange::Leaves { node: node(4) }, 2);
@@ -263,80 +237,6 @@ pub(crate) fn needs() -> Vec<Notice> {
     ])
 }
 
-pub(crate) fn warnings() -> Vec<Notice> {
-    notices([
-        Warning::ConflictingBlocks {
-            nodes: vec![node(1), node(2)],
-        },
-        Warning::CannotHeal {
-            fault: Notice::new("no_image", "there is no image axolotl-node"),
-        },
-        Warning::DataLost {
-            nodes: vec![node(3)],
-        },
-        Warning::BlocksDamaged {
-            nodes: vec![node(3)],
-            block: Height(12),
-        },
-        Warning::BlocksRepaired {
-            nodes: vec![node(3)],
-        },
-        Warning::HeadInFuture { seconds: 3_600 },
-        Warning::StoreLostWrites,
-        Warning::CertificateExpiring {
-            nodes: vec![node(1), node(2)],
-            time: "2026-01-30T00:00:00Z".to_owned(),
-        },
-        Warning::AlertsUndelivered {
-            cause: "connection refused".to_owned(),
-        },
-        Warning::NoCharter,
-        Warning::ApproveAgain {
-            epoch: Epoch(9),
-            change: "set gas-limit=30000000".to_owned(),
-        },
-        Warning::OwnerShare {
-            owner: owner(),
-            seats: 2,
-            n: 5,
-        },
-        Warning::NoStandby,
-        Warning::MaintenanceExpired {
-            zone: "eu-1".parse().unwrap(),
-        },
-        Warning::StoreDegraded {
-            member: "m2".to_owned(),
-            cause: "timed out".to_owned(),
-        },
-        Warning::ZoneAtRisk {
-            zone: "eu-1".parse().ok(),
-            why: (&Risk::StoreQuorumLost).into(),
-        },
-        Warning::TemplateIgnored {
-            differences: "config.chainId".to_owned(),
-        },
-        Warning::StaleSettings {
-            nodes: vec![node(1), node(2)],
-        },
-        Warning::OpenRegistration,
-        Warning::PlainHttp,
-        Warning::TrustNeverMet { validators: 4 },
-        Warning::FullZone {
-            zone: "eu-1".parse().ok(),
-            validators: 2,
-            n: 4,
-            quorum: 3,
-            loss: ZoneLoss::Recovery,
-        },
-        Warning::SparesMissing {
-            ready: 0,
-            wanted: 1,
-            managed: false,
-        },
-        Warning::ShutDown,
-    ])
-}
-
 pub(crate) fn signing_faults() -> Vec<Notice> {
     let program = PathBuf::from("/etc/axolotl/sign");
     notices([
@@ -362,42 +262,6 @@ pub(crate) fn signing_faults() -> Vec<Notice> {
             key: PublicKey([7; 32]),
         },
         SigningFault::Unsteady { program },
-    ])
-}
-
-pub(crate) fn disk_warnings() -> Vec<Notice> {
-    notices([
-        DiskWarning::DiskFillsUp {
-            node: node(3),
-            hours: 130,
-            days: 5,
-        },
-        DiskWarning::DiskNearlyFull {
-            zone: "m2".parse().ok(),
-            node: node(3),
-            left_mb: 700,
-        },
-        DiskWarning::VolumeNotExpanded {
-            nodes: vec![node(1), node(3)],
-            fault: Notice::new(
-                "kubernetes_volume_at_limit",
-                "it has reached KUBERNETES_STORAGE_LIMIT=500Gi; raise the limit",
-            ),
-        },
-        DiskWarning::FullCopiesMissing {
-            have: 2,
-            wanted: 3,
-            first_block_held: true,
-        },
-        DiskWarning::OverBudget {
-            node: node(4),
-            used_mib: 1_400,
-            budget_mib: 1_024,
-        },
-        DiskWarning::BackupFillsUp {
-            kb: 800,
-            most_kb: 1_024,
-        },
     ])
 }
 

@@ -2,6 +2,7 @@
 
 mod calls;
 mod cluster;
+mod conditions;
 mod maintenance;
 mod readiness;
 mod recovery;
@@ -14,12 +15,13 @@ use axolotl_common::{
     forks::ForkChangeFault,
     params::{ParamsChange, ParamsFault, ParamsWarning},
     recovery::{Ballot, Obstacle, RegistryStart, StartId},
-    registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode, ZoneLoss},
+    registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode},
     tokens::TokenId,
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
     BackupWarning, DiskWarning, Forming, ReportAnswer, Warning,
+    conditions::ChainFault,
     instance::Crash,
     occurrence::Occurrence,
     plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
@@ -32,6 +34,8 @@ use axolotl_registry_core::{
         milestone::{Arithmetic, Milestone, Opening, Staging},
         node::Leaving,
         observers::{LoadTarget, ObserverEvent},
+        platform::Platform,
+        policy::Declaration,
         refusal::{FieldFault, Refusal, Refused, Welcome},
         upgrade::{Hold, Setback, UpgradeEvent},
     },
@@ -72,6 +76,13 @@ where
     for<'a> &'a T: Into<Notice>,
 {
     reasons.into_iter().map(|reason| (&reason).into()).collect()
+}
+
+/// The platform whose advice the page shows.
+const PLATFORM: Platform = Platform::Processes;
+
+fn samples(declarations: Vec<Declaration>) -> Vec<Notice> {
+    declarations.into_iter().map(|one| one.sample).collect()
 }
 
 fn node(number: u64) -> NodeId {
@@ -135,13 +146,19 @@ fn tables() -> Vec<Table> {
             "`plan` and `warnings` in `GET /status`, `obstacles` of `GET /readyz`, and refused decisions about \
              recoveries.",
             Fence::VARIANTS,
-            fences(),
+            samples(Fence::declarations(PLATFORM)),
         ),
         table(
             "Warnings",
             "`warnings` in `GET /status`, beside what keeps the registry from doing its job.",
             Warning::VARIANTS,
-            warnings(),
+            samples(Warning::declarations(PLATFORM)),
+        ),
+        table(
+            "Faults of the chain",
+            "`conditions` in `GET /status`, beside the warnings.",
+            ChainFault::VARIANTS,
+            samples(ChainFault::declarations()),
         ),
         readiness::remedies(),
         readiness::brakes(),
@@ -181,27 +198,13 @@ fn tables() -> Vec<Table> {
             "Space for the data of nodes",
             "`warnings` in `GET /status`, too.",
             DiskWarning::VARIANTS,
-            disk_warnings(),
+            samples(DiskWarning::declarations()),
         ),
         table(
             "Backups",
             "`warnings` in `GET /status`, too.",
             BackupWarning::VARIANTS,
-            notices([
-                BackupWarning::BackupOverdue {
-                    newest: Some("2026-01-01T03:00:00Z".to_owned()),
-                    state_only: false,
-                },
-                BackupWarning::BackupFailed {
-                    state_only: false,
-                    cause: "no node provided the chain".to_owned(),
-                },
-                BackupWarning::BackupLagging {
-                    height: Some(axolotl_common::Height(128)),
-                    lag_seconds: 45,
-                    cause: Some("the disk is full".to_owned()),
-                },
-            ]),
+            samples(BackupWarning::declarations()),
         ),
         table(
             "Before the genesis",
@@ -321,11 +324,11 @@ fn tables() -> Vec<Table> {
             "`recovery.advice` in `GET /status`.",
             Advice::VARIANTS,
             notices([
-                Advice::BringBack,
+                Advice::BringBack { platform: PLATFORM },
                 Advice::AddNodes,
                 Advice::OneRegistry,
                 Advice::KeepEvidence,
-                Advice::Restore,
+                Advice::Restore { platform: PLATFORM },
             ]),
         ),
         Table {
@@ -387,7 +390,7 @@ The registry's own tests write this page and compare it (`registry/tests/codes`)
 ";
 
 fn page() -> String {
-    let mut page = HEAD.to_owned();
+    let mut page = HEAD.to_owned() + &conditions::reference();
     for table in tables() {
         let (title, about) = (table.title, table.about);
         page += &format!("\n## {title}\n\n{about}\n\n| Code | Text |\n|---|---|\n");

@@ -127,7 +127,7 @@ const NODE_MODULES: [(&str, &[&str]); 22] = [
         ],
     ),
     ("app", &[ALL]),
-    ("process", &["app", "config", "registry_link"]),
+    ("process", &["app", "config", "registry_link", "resources"]),
 ];
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
@@ -445,6 +445,7 @@ fn layers_of_the_registry_core_import_downwards() {
         "readiness",
         "observe",
         "views",
+        "conditions",
         "handlers",
         "owner",
     ];

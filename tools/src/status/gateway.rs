@@ -66,6 +66,7 @@ impl GatewayStatus {
     /// another host, which is usually closed to this one.
     pub(crate) async fn of(
         registry: &RegistryClient,
+        is_in_compose: bool,
         trust: Trust,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
@@ -82,7 +83,7 @@ impl GatewayStatus {
                 Self::at(&origin, trust, timeout).await.map(Some)
             }
             // The configured port is the one that Compose publishes on the host.
-            (Ok(Configured::Port(_)), _) if std::env::var_os("AXOLOTL_IN_COMPOSE").is_some() => {
+            (Ok(Configured::Port(_)), _) if is_in_compose => {
                 match lookup_host(COMPOSE_SERVICE)
                     .await
                     .ok()

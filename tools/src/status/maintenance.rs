@@ -1,8 +1,8 @@
-//! A zone's maintenance in `axolotl status`: its line, and what `--check` excuses.
+//! A zone's maintenance in `axolotl status`.
 
 use axolotl_common::{
     NodeId,
-    registry_api::{MaintenancePhase, MaintenanceStatus, Role, StatusResponse},
+    registry_api::{MaintenancePhase, MaintenanceStatus},
 };
 
 /// Returns the zone, its nodes and whether it can be switched off.
@@ -31,22 +31,4 @@ pub(super) fn describe(maintenance: &MaintenanceStatus) -> String {
     };
     let why = waiting.as_ref().map(|why| format!(": {why}"));
     format!("zone {zone}{nodes} {state}{}", why.unwrap_or_default())
-}
-
-/// Returns the status with the reserved nodes counted as present, so that only other absences fail the check.
-pub(super) fn excused(status: &StatusResponse) -> StatusResponse {
-    let mut counted = status.clone();
-    for label in status
-        .maintenance
-        .iter()
-        .flat_map(|reserved| &reserved.nodes)
-    {
-        if let Some(node) = counted.nodes.get_mut(label).filter(|node| !node.is_healthy) {
-            let is_spare = node.approved && matches!(node.role, Role::Learner | Role::Standby);
-            counted.spares.ready += usize::from(is_spare);
-            counted.healthy_nodes += 1;
-            node.is_healthy = true;
-        }
-    }
-    counted
 }

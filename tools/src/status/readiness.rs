@@ -3,92 +3,36 @@
 use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{
-        BLOCKS_DAMAGED, CERTIFICATE_EXPIRING, HALTED, MAINTENANCE_EXPIRED, MaintenancePhase,
-        Notice, STORE_DEGRADED, StatusResponse, ZONE_AT_RISK, ZoneLoss,
-    },
+    registry_api::{CheckLevel, Notice, StatusResponse, ZoneLoss},
 };
+use axolotl_registry_core::conditions::{self, ChainFault, raise};
 
-use super::{GatewayStatus, has_target_nodes, maintenance, spares_ready, too_few};
+use super::GatewayStatus;
 
-/// Warnings of registry and gateway that fail `--check --strict`.
-const RISKS: [&str; 8] = [
-    STORE_DEGRADED,
-    ZONE_AT_RISK,
-    "no_standby",
-    CERTIFICATE_EXPIRING,
-    "certificate_expired",
-    "backup_failed",
-    "backup_lagging",
-    "backup_overdue",
-];
-
-/// Returns why a gateway fails `--check`.
-pub(super) fn gateway_faults(gateway: &GatewayStatus, strict: bool) -> Vec<Notice> {
-    let unready = (!gateway.is_ready()).then(|| Notice::new("gateway", gateway));
-    let risks = gateway
-        .warnings
-        .iter()
-        .filter(|warning| strict && RISKS.contains(&warning.code.as_str()));
-    unready.into_iter().chain(risks.cloned()).collect()
-}
-
-/// Returns why `--check` fails. `strict` adds the risks that a running, healing chain may have.
-pub(super) fn faults(status: &StatusResponse, strict: bool) -> Vec<Notice> {
-    let mut faults = Vec::from_iter(
-        status
-            .readiness
-            .halted
+/// Returns why a check fails.
+pub(super) fn faults(
+    status: &StatusResponse,
+    gateway: Option<&GatewayStatus>,
+    check: CheckLevel,
+) -> Vec<Notice> {
+    let mut found = conditions::of(status);
+    if let Some(gateway) = gateway {
+        found.extend((!gateway.is_ready()).then(|| {
+            raise(&ChainFault::Gateway {
+                state: gateway.to_string(),
+            })
+        }));
+        let declared = gateway
+            .warnings
             .iter()
-            .map(|halt| Notice::new(HALTED, halt)),
-    );
-    let counted = maintenance::excused(status);
-    if !status.consensus_possible {
-        faults.push(Notice::new("quorum_lost", too_few(status)));
-    } else if !has_target_nodes(&counted) {
-        faults.push(Notice::new(
-            "nodes_missing",
-            format!(
-                "fewer nodes than the target of {} are healthy",
-                status.target_nodes
-            ),
-        ));
+            .filter(|warning| conditions::policy(&warning.code).is_some());
+        found.extend(declared.cloned().map(raise));
     }
-    faults.extend(
-        spares_ready(status)
-            .filter(|_| counted.spares.ready < counted.spares.target)
-            .map(|text| Notice::new("spares_missing", text)),
-    );
-    if let Some(reserved) = &status.maintenance {
-        // An expired reservation has the phase `ending` once its end is requested.
-        let has_expired = reserved.phase == MaintenancePhase::Expired
-            || status
-                .warnings
-                .iter()
-                .any(|warning| warning.code == MAINTENANCE_EXPIRED);
-        if strict || has_expired {
-            faults.push(Notice::new(
-                "maintenance",
-                format!(
-                    "a maintenance has not ended: {}",
-                    maintenance::describe(reserved)
-                ),
-            ));
-        }
-    }
-    faults.extend(
-        status
-            .readiness
-            .blocked
-            .iter()
-            .map(|why| Notice::new("healing_blocked", format!("healing is blocked: {why}"))),
-    );
-    let is_risk = |warning: &&Notice| {
-        [BLOCKS_DAMAGED, "conflicting_blocks"].contains(&warning.code.as_str())
-            || (strict && RISKS.contains(&warning.code.as_str()))
-    };
-    faults.extend(status.warnings.iter().filter(is_risk).cloned());
-    faults
+    found
+        .into_iter()
+        .filter(|one| one.fails(check))
+        .map(|one| one.notice())
+        .collect()
 }
 
 /// Returns what blocks healing, and what the loss of validators and of each zone would cause.

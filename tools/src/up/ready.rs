@@ -11,6 +11,7 @@ use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
 };
+use axolotl_registry_core::conditions::has_target_nodes;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -23,7 +24,7 @@ use crate::{
         home::Home,
         members::{self, Member},
     },
-    status::{gateway::GatewayStatus, has_target_nodes, too_few},
+    status::{gateway::GatewayStatus, too_few},
 };
 
 /// Interval at which a starting chain is checked.
@@ -96,7 +97,7 @@ pub(super) async fn wait(
             let is_whole = match needs_take_over(status) {
                 // No missing node is replaced before a takeover. New validators need none, so the warning passes.
                 true => !args.awaits_take_over(),
-                false => has_target_nodes(status),
+                false => has_target_nodes(status, |_| false),
             };
             if is_whole && status.consensus_possible {
                 let gateway = GatewayStatus::local(services.gateway.address, CALL_TIMEOUT).await?;

@@ -1049,3 +1049,13 @@ fn vanished_data_makes_no_survivor() {
         outages::vanished_survivor,
     );
 }
+
+#[test]
+fn the_strict_check_counts_seats() {
+    finds(
+        OfRegistry::SeatsNotCounted,
+        "green",
+        3,
+        fleets::seat_unapproved,
+    );
+}

@@ -334,6 +334,15 @@ pub(crate) fn scaled_up_and_down(seed: u64) -> Setup {
     four(seed, 10, events, 70 * SECOND)
 }
 
+/// A fifth node is healthy, and its seat waits for offline keys that never approve.
+pub(crate) fn seat_unapproved(seed: u64) -> Setup {
+    let events = vec![(3 * SECOND, FleetFault::Scale(5))];
+    Setup {
+        guarded: true,
+        ..four(seed, 10, events, 72 * SECOND)
+    }
+}
+
 /// The faults of [`random_fleet`], while clients read more and then less.
 pub(crate) fn random_reads(seed: u64) -> Setup {
     let mut setup = random_fleet(seed);

@@ -1,4 +1,4 @@
-//! What an event means for incidents. Events are read by their stable codes, as they are stored.
+//! What an event means for incidents.
 
 use std::collections::BTreeSet;
 
@@ -6,9 +6,12 @@ use axolotl_common::{
     Epoch, NodeId,
     registry_api::{Event, IncidentStage, Notice},
 };
-use serde::de::DeserializeOwned;
 
-use crate::waits::Wait;
+use crate::{
+    types::logged::{AddedFor, FailureCause, LoggedEvent},
+    types::{milestone::Opening, reason::Stop},
+    waits::Wait,
+};
 
 /// An event with its time in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
@@ -41,15 +44,21 @@ pub(crate) enum Trigger {
 impl Trigger {
     /// Returns the trigger in an event, with the event as its cause.
     pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
-        let node = || field::<NodeId>(event, "/node");
-        let is = |pointer, code: &str| field::<String>(event, pointer).as_deref() == Some(code);
-        let trigger = match event.code.as_str() {
-            "exited" | "not_voting" | "equivocated" | "data_lost" => Self::Failure(node()?),
-            "failed" if is("/why/code", "exited") => Self::Failure(node()?),
-            "failed" if is("/why/code", "silent") => Self::Silence(node()?),
-            "stopped" if !is("/how", "drained") => Self::Failure(node()?),
-            "replacement" => Self::GivenUp(node()?),
-            "ballot_opened" if is("/why", "quorum_lost") => Self::QuorumLost,
+        let trigger = match LoggedEvent::of(event)? {
+            LoggedEvent::Faulty { node }
+            | LoggedEvent::Failed {
+                node,
+                why: FailureCause::Exited,
+            } => Self::Failure(node),
+            LoggedEvent::Failed {
+                node,
+                why: FailureCause::Silent,
+            } => Self::Silence(node),
+            LoggedEvent::Stopped { node, how } if how != Stop::Drained => Self::Failure(node),
+            LoggedEvent::Replacement { node } => Self::GivenUp(node),
+            LoggedEvent::BallotOpened {
+                why: Opening::QuorumLost,
+            } => Self::QuorumLost,
             _ => return None,
         };
         Some((trigger, as_cause(event)))
@@ -89,51 +98,47 @@ pub(super) enum Fact {
     Measured { incident: u64, wait: Wait },
 }
 
-/// Returns the part of an event's data at a JSON pointer.
-pub(crate) fn field<T: DeserializeOwned>(event: &Event, pointer: &str) -> Option<T> {
-    T::deserialize(event.data.as_ref()?.pointer(pointer)?).ok()
-}
-
 /// Returns the epoch that came into force with an event.
 pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
-    (event.code == "epoch_in_force").then(|| field(event, "/epoch"))?
+    match LoggedEvent::of(event)? {
+        LoggedEvent::EpochInForce { epoch, .. } => Some(epoch),
+        _ => None,
+    }
 }
 
 impl Fact {
     pub(super) fn of(event: &Event) -> Option<Self> {
-        let node = || field::<NodeId>(event, "/node");
-        let reached = |stage| node().map(|node| Self::Reached { node, stage });
-        match event.code.as_str() {
-            "incident_detected" => Some(Self::Detected {
-                node: node(),
-                cause: field(event, "/cause")?,
-            }),
-            "spawned" | "restarted" | "started_by_hand" | "registered" => {
-                reached(IncidentStage::Started)
-            }
-            "caught_up" => reached(IncidentStage::Synced),
-            "started_voting" => reached(IncidentStage::Voting),
-            "node_added" => Some(Self::Added {
-                node: node()?,
-                replaces: field(event, "/why/data/node")?,
-            }),
-            "genesis_formed" | "epoch_in_force" => Some(Self::Epoch {
-                validators: field(event, "/validators")?,
-            }),
-            "blocks_stopped" => Some(Self::Halted {
+        let reached = |node, stage| Self::Reached { node, stage };
+        Some(match LoggedEvent::of(event)? {
+            LoggedEvent::IncidentDetected { node, cause } => Self::Detected { node, cause },
+            LoggedEvent::Spawned { node } => reached(node, IncidentStage::Started),
+            LoggedEvent::CaughtUp { node } => reached(node, IncidentStage::Synced),
+            LoggedEvent::StartedVoting { node } => reached(node, IncidentStage::Voting),
+            LoggedEvent::NodeAdded {
+                node,
+                why: AddedFor::Failed { node: replaces } | AddedFor::Leaving { node: replaces },
+            } => Self::Added { node, replaces },
+            LoggedEvent::GenesisFormed { validators }
+            | LoggedEvent::EpochInForce { validators, .. } => Self::Epoch { validators },
+            LoggedEvent::BlocksStopped { seconds, .. } => Self::Halted {
                 cause: as_cause(event),
-                ago_ms: field::<u64>(event, "/seconds")?.saturating_mul(1_000),
-            }),
-            "blocks_resumed" => Some(Self::Resumed),
-            "ballot_opened" => Some(Self::Ballot),
-            "record_signed" => Some(Self::RecoverySigned),
-            "started" | "quorum_returned" | "given_up" => Some(Self::RecoveryEnded),
-            "taken_over" if field(event, "/sealed") == Some(false) => Some(Self::RecoveryEnded),
-            "incident_measured" => Some(Self::Measured {
-                incident: field(event, "/incident")?,
-                wait: field(event, "/longest_wait_ms"),
-            }),
-            _ => None,
-        }
+                ago_ms: seconds.saturating_mul(1_000),
+            },
+            LoggedEvent::BlocksResumed { .. } => Self::Resumed,
+            LoggedEvent::BallotOpened { .. } => Self::Ballot,
+            LoggedEvent::RecordSigned {} => Self::RecoverySigned,
+            LoggedEvent::Started {}
+            | LoggedEvent::QuorumReturned
+            | LoggedEvent::GivenUp {}
+            | LoggedEvent::TakenOver { sealed: false } => Self::RecoveryEnded,
+            LoggedEvent::IncidentMeasured {
+                incident,
+                longest_wait_ms,
+            } => Self::Measured {
+                incident,
+                wait: longest_wait_ms,
+            },
+            _ => return None,
+        })
     }
 }

@@ -68,11 +68,15 @@ pub(crate) fn other_chain(state: &State) -> Option<Fence> {
     let orphans = state.fleet.orphans().filter(|nodes| !nodes.is_empty());
     let orphans = orphans.map(|nodes| Fence::OrphanedData {
         nodes: nodes.to_vec(),
+        platform: state.rules.platform,
     });
     orphans.or(state
         .membership
         .foreign()
-        .map(|genesis| Fence::ForeignGenesis { genesis }))
+        .map(|genesis| Fence::ForeignGenesis {
+            genesis,
+            platform: state.rules.platform,
+        }))
 }
 
 /// Whether a genesis may be formed: the runtime was listed, and nothing points to an existing chain.

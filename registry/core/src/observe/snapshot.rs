@@ -194,6 +194,7 @@ pub(crate) fn seen_with<'a>(
         epochs: chain.epochs(),
         nodes,
         trust: state.rules.trust,
+        platform: state.rules.platform,
         endorsements: state.endorsements.clone(),
         exits_proven: exits::are_proven(state, now),
         awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),

@@ -316,7 +316,9 @@ impl Recovery {
                 );
             }
             if fence.needs_restore() {
-                self.advise(Advice::Restore);
+                self.advise(Advice::Restore {
+                    platform: seen.platform,
+                });
             }
             return Step::Rest;
         }
@@ -562,7 +564,12 @@ impl Recovery {
         let missing = needed.saturating_sub(here.len());
         (missing > 0).then(|| Summary::TooFew {
             missing,
-            absent: gone.iter().map(|m| m.node_id.clone()).collect(),
+            // An unfit validator runs already, and is no survivor.
+            absent: gone
+                .iter()
+                .map(|m| m.node_id.clone())
+                .filter(|label| !seen.unfit.contains(label))
+                .collect(),
         })
     }
 

@@ -56,7 +56,7 @@ pub use self::{
 };
 use crate::{
     endorsements::Endorsements,
-    types::{ledger::Ledger, milestone::Milestone, reason::Fence},
+    types::{ledger::Ledger, milestone::Milestone, platform::Platform, reason::Fence},
 };
 
 /// A directive without an answer is sent again after this time.
@@ -169,6 +169,8 @@ pub struct Seen<'a> {
     pub endorsements: Endorsements,
     /// How far survivors are trusted.
     pub trust: FaultModel,
+    /// Decides the advice.
+    pub platform: Platform,
     /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.
     pub exits_proven: bool,
     /// Whether validators that are being restarted would complete a quorum: then the probe goes on.

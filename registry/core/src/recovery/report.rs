@@ -11,7 +11,7 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::types::{milestone::Staging, reason::Fence, text::names};
+use crate::types::{milestone::Staging, platform::Platform, reason::Fence, text::names};
 
 /// A node's objection to a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -372,7 +372,10 @@ impl fmt::Display for Lack {
 #[strum(serialize_all = "snake_case")]
 pub enum Advice {
     /// Bring validators back, or accept a loss.
-    BringBack,
+    BringBack {
+        /// Decides the advice.
+        platform: Platform,
+    },
     /// Bring validators back, or provide replacements.
     AddNodes,
     /// Make sure that only one registry is left.
@@ -380,33 +383,39 @@ pub enum Advice {
     /// Keep the evidence.
     KeepEvidence,
     /// Bring current disks back, or restore.
-    Restore,
+    Restore {
+        /// Decides the advice.
+        platform: Platform,
+    },
 }
 
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::BringBack => {
-                "start the missing validators with their data: `axolotl nodes start NODE`, or on their own \
-                 machines; as a last resort, `axolotl recover --accept-data-loss` continues without \
-                 them, and may lose final blocks"
-            }
-            Self::AddNodes => {
-                "start the missing validators with their data, or start more nodes and approve them (on a chain with owners: \
-                 endorse them); `plan` in GET /status says why the registry adds none"
-            }
-            Self::OneRegistry => {
+        match self {
+            Self::BringBack { platform } => write!(
+                f,
+                "start the missing validators with their data: {}; as a last resort, `axolotl recover --accept-data-loss` \
+                 continues without them, and may lose final blocks",
+                platform.start()
+            ),
+            Self::AddNodes => f.write_str(
+                "start any validator that is down, or start more nodes and approve them (on a chain with owners: endorse them); \
+                 `plan` in GET /status says why the registry adds none",
+            ),
+            Self::OneRegistry => f.write_str(
                 "stop the other registry if there is one, or start this one on the newest store; if that is lost for \
-                 good, run `axolotl registry take-over`"
-            }
-            Self::Restore => {
-                "start any validator that still has its current data. Otherwise keep all disks, and run `axolotl restore`: it \
-                 finds the highest block on them and in the backup, and asks before it gives up later ones"
-            }
-Self::KeepEvidence => {
+                 good, run `axolotl registry take-over`",
+            ),
+            Self::Restore { platform } => write!(
+                f,
+                "start any stopped validator that still has its current data. Otherwise keep all disks, and {}: a restore \
+                 finds the highest block on them and in the backup, and asks before it gives up later ones",
+                platform.restore()
+            ),
+            Self::KeepEvidence => f.write_str(
                 "Byzantine fault threshold exceeded, or a software fault: keep all volumes and check the log before doing \
-                 anything else"
-            }
-        })
+                 anything else",
+            ),
+        }
     }
 }

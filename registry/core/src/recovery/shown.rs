@@ -67,17 +67,22 @@ impl Recovery {
             .is_some_and(|shown| shown.survivors >= shown.quorum);
         self.advise(match is_possible {
             true => Advice::OneRegistry,
-            false => Advice::BringBack,
+            false => Advice::BringBack {
+                platform: seen.platform,
+            },
         });
     }
 
     /// Shows that the recovery waits for members.
     pub(super) fn show_missing(&mut self, seen: &Seen<'_>, why: &Summary) {
         self.show(seen, RecoveryPhase::Waiting, why);
-        self.advise(Advice::BringBack);
+        self.advise(Advice::BringBack {
+            platform: seen.platform,
+        });
     }
 
-    /// Shows unfit validators as the cause, if a forced recovery is impossible or would lose blocks that a backup may have.
+    /// Shows unfit validators as the cause, if too few others could return, or if a forced recovery is impossible or would
+    /// lose blocks that a backup may have.
     pub(super) fn show_unfit(&mut self, seen: &Seen<'_>, set: &ValidatorSet) -> bool {
         let certified = seen.frontier.map(|frontier| frontier.height);
         let survivors = set
@@ -89,8 +94,8 @@ impl Recovery {
             .map(|facts| facts.height)
             .max();
         let is_cause = !seen.unfit.is_empty()
-            && self.too_few(seen, set).is_some()
-            && (head.is_none() || head < certified);
+            && matches!(self.too_few(seen, set), Some(Summary::TooFew { missing, absent })
+                if absent.len() < missing || head.is_none() || head < certified);
         if is_cause {
             let nodes = seen.unfit.clone();
             self.show(
@@ -98,7 +103,9 @@ impl Recovery {
                 RecoveryPhase::Waiting,
                 &Summary::UnfitDisks { nodes, certified },
             );
-            self.advise(Advice::Restore);
+            self.advise(Advice::Restore {
+                platform: seen.platform,
+            });
         }
         is_cause
     }
@@ -118,7 +125,9 @@ impl Recovery {
             let why = Summary::Lacking { lack, vetoes };
             self.show(seen, RecoveryPhase::Waiting, &why);
             self.advise(if self.lacks_blocks {
-                Advice::Restore
+                Advice::Restore {
+                    platform: seen.platform,
+                }
             } else {
                 Advice::KeepEvidence
             });

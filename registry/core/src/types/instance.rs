@@ -155,6 +155,16 @@ pub enum Crash {
     },
 }
 
+impl Crash {
+    /// Whether the node exited for lack of space. The exit code 28 says so, and most runtimes turn it into a fault.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        match self {
+            Self::StartFailed { fault } => fault.code == "disk_full",
+            other => *other == Self::ExitCode { status: 28 },
+        }
+    }
+}
+
 impl fmt::Display for Crash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

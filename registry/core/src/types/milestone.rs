@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{Epoch, Height, NodeId, PublicKey, recovery::Ballot};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::plan::SeatChange;
@@ -181,7 +181,7 @@ impl fmt::Display for Milestone {
 }
 
 /// Why an attempt is opened under a ballot of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Opening {
     /// Too few validators are alive.

@@ -621,7 +621,7 @@ impl fmt::Display for Occurrence {
             Self::NodeAdded { node, why } => write!(f, "adding {node}: {why}"),
             Self::Spawned { node, runtime } => write!(f, "{node} started ({runtime})"),
             Self::Restarted { node, runtime } => {
-                write!(f, "{node} restarted with its data ({runtime})")
+                write!(f, "restarting {node} ({runtime})")
             }
             Self::StartedByHand { node, runtime } => {
                 write!(f, "{node} was started manually ({runtime})")

@@ -15,7 +15,10 @@ use super::{
     reason::{Fence, Reason, Removal},
     upgrade::{Hold, UpgradeStep},
 };
-use crate::Now;
+use crate::{
+    Now,
+    types::{policy::Declaration, policy::Policy},
+};
 
 /// Why a node is added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
@@ -479,6 +482,18 @@ impl Waiting {
     /// Whether an operator has to act.
     pub fn is_alert(&self) -> bool {
         matches!(self, Self::SameSymptom { .. } | Self::SeatWaits { .. })
+    }
+
+    /// Declares those reasons as conditions.
+    pub fn declarations() -> Vec<Declaration> {
+        let (blocked, node) = (Policy::critical("AxolotlHealingBlocked"), NodeId::numbered);
+        vec![
+            blocked.of(&Self::SameSymptom { node: node(5) }),
+            blocked.of(&Self::SeatWaits {
+                node: node(2),
+                owner: "acme".parse().expect("a valid name"),
+            }),
+        ]
     }
 
     /// Whether this adds nothing to another one.

@@ -13,6 +13,7 @@ use super::{
     instance::{Crash, End},
     text::names,
 };
+use crate::types::{platform::Platform, policy::Declaration, policy::Policy};
 
 /// How a node was stopped on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -248,6 +249,8 @@ pub enum Fence {
     ForeignGenesis {
         /// Hash of that genesis.
         genesis: Hash,
+        /// Decides the advice.
+        platform: Platform,
     },
     /// The store is older than the chain.
     OldStore {
@@ -269,6 +272,8 @@ pub enum Fence {
     OrphanedData {
         /// Labels of those nodes.
         nodes: Vec<NodeId>,
+        /// Decides the advice.
+        platform: Platform,
     },
     /// The store was restored or adopted, and may be older than the chain.
     TakeOverNeeded,
@@ -278,19 +283,56 @@ pub enum Fence {
         epoch: Epoch,
         /// Its timeline, if that is later too.
         timeline: Option<Epoch>,
+        /// Decides the advice.
+        platform: Platform,
     },
     /// The nodes and the archive have different blocks.
     Forked {
         /// A height at which they differ.
         height: Height,
+        /// Decides the advice.
+        platform: Platform,
     },
 }
 
-/// For macOS and Windows, where the program does not run.
-const WIPE_WITH_DOCKER: &str = "With Docker alone: `docker compose stop registry`, `docker rm -f` and `docker volume rm` for all that has the \
-    label org.axolotl.network, then `docker compose down -v` (docs/install.md, \"Delete a chain\")";
-
 impl Fence {
+    /// Declares each fence as a condition.
+    pub fn declarations(platform: Platform) -> Vec<Declaration> {
+        let (node, epoch) = (NodeId::numbered, Epoch(4));
+        let (fenced, blocked) = (
+            Policy::critical("AxolotlRegistryFenced"),
+            Policy::critical("AxolotlHealingBlocked"),
+        );
+        vec![
+            fenced.of(&Self::ForeignGenesis {
+                genesis: Hash([7; 32]),
+                platform,
+            }),
+            fenced.of(&Self::OldStore { reported: epoch }),
+            fenced.of(&Self::Refused {
+                by: vec![(node(1), 7), (node(2), 7)],
+            }),
+            fenced.of(&Self::CutOff),
+            fenced.of(&Self::OldCopy {
+                epoch,
+                timeline: Some(epoch),
+                platform,
+            }),
+            fenced.of(&Self::Forked {
+                height: Height(25),
+                platform,
+            }),
+            blocked.of(&Self::NoLease),
+            // A restore takes over by itself once its nodes run.
+            blocked.after(300).of(&Self::TakeOverNeeded),
+            Policy::critical("AxolotlOrphanedData").of(&Self::OrphanedData {
+                nodes: vec![node(5), node(6)],
+                platform,
+            }),
+            Policy::INFO.of(&Self::ShuttingDown),
+        ]
+    }
+
     /// Whether the nodes' data is at fault, and not the registry's.
     pub fn needs_restore(&self) -> bool {
         matches!(self, Self::OldCopy { .. } | Self::Forked { .. })
@@ -300,33 +342,43 @@ impl Fence {
 impl fmt::Display for Fence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OrphanedData { nodes } => write!(
+            Self::OrphanedData { nodes, platform } => write!(
                 f,
                 "the registry's store is empty, but data of an existing chain was found ({}), so no genesis is formed; stop \
                  the registry and run `axolotl registry restore` or `axolotl registry adopt`. To delete that chain and form a \
-                 new one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe` (in a checkout: \
-                 `./scripts/stop-auto-scaling.sh --wipe`). {WIPE_WITH_DOCKER}",
-                names(nodes, ", ")
+                 new one, {}",
+                names(nodes, ", "),
+                platform.wipe()
             ),
-            Self::OldCopy { epoch, timeline: None } => write!(f,
-                "this site is an old copy: its archive has reached epoch {epoch}. Healing and archiving are off, and starting validators do \
-                 not vote. Bring back the newer disks, or stop the site and run `axolotl restore`"),
-            Self::OldCopy { timeline: Some(timeline), .. } => write!(f,
-                "the archive has the later timeline {timeline}, so the chain was restored elsewhere. Healing and archiving are off, and \
-                 starting validators do not vote. Stop this site, or bring it up to date with `axolotl restore`. If that timeline was \
-                 a drill, stop the drill and run `axolotl backup disown --timeline {timeline}`"),
-            Self::Forked { height } => write!(f,
-                "the chain has forked: the nodes and the archive have different blocks at height {height}, as after a snapshot was \
-                 reverted. Healing and archiving are off. Keep all disks, stop the site and run `axolotl restore --dry-run`"),
+            Self::OldCopy { epoch, timeline: None, platform } => write!(
+                f,
+                "this site is an old copy: its archive has reached epoch {epoch}. Healing and archiving are off, and starting \
+                 validators do not vote. Bring back the newer disks, or stop the site and {}",
+                platform.restore()
+            ),
+            Self::OldCopy { timeline: Some(timeline), platform, .. } => write!(
+                f,
+                "the archive has the later timeline {timeline}, so the chain was restored elsewhere. Healing and archiving are \
+                 off, and starting validators do not vote. Stop this site; to bring it up to date, {}. If that timeline was a \
+                 rehearsal, stop that instead and run `axolotl backup disown --timeline {timeline}`",
+                platform.restore()
+            ),
+            Self::Forked { height, platform } => write!(
+                f,
+                "the chain has forked: the nodes and the archive have different blocks at height {height}, as after a snapshot \
+                 was reverted. Healing and archiving are off. Keep all disks, stop the site and {}",
+                platform.restore()
+            ),
             Self::TakeOverNeeded => f.write_str(
                 "this store was restored or adopted: nodes are started, but none is replaced or deleted; once the old \
                  registry is gone for good, run `axolotl registry take-over`",
             ),
-            Self::ForeignGenesis { genesis } => write!(
+            Self::ForeignGenesis { genesis, platform } => write!(
                 f,
                 "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the \
                  chain (axolotl registry adopt --help); no second genesis will be formed. To delete that chain and form a new \
-                 one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe`. {WIPE_WITH_DOCKER}"
+                 one, {}",
+                platform.wipe()
             ),
             Self::OldStore { reported } => write!(
                 f,

@@ -95,7 +95,7 @@ let (verb, which) = match (zones.len(), any) {
 };
 write!(f, "{} {verb} off or unreachable; switch {which} on", listed(zones))
 }
-Self::RestartNodes { nodes } => write!(f, "no response from {}; check machine, disk and network, and restart each with its data", listed(nodes)),
+Self::RestartNodes { nodes } => write!(f, "no response from {}; check machine, disk, network and certificates, and start any that is down", listed(nodes)),
 Self::StartNodes { nodes } => write!(f, "somebody stopped {}; run `axolotl nodes start {}`", listed(nodes), super::text::names(nodes, " ")),
 Self::FreeSpace { places } => write!(f, "the disk of {} is full; free some space or enlarge it, and keep the nodes' data", listed(places)),
 Self::CheckDisks { nodes } => write!(f, "the disk or consensus thread of {} is hung; repair the storage, or if that responds, change the release", listed(nodes)),

@@ -6,7 +6,7 @@ use axolotl_common::FaultModel;
 use axolotl_common::{PublicKey, Zone};
 
 use super::{backup::BackupRules, observers::ObserverRules, timings::Timings};
-use crate::Now;
+use crate::{Now, types::platform::Platform};
 
 /// A report is recent when it is no older than the heartbeat interval and this slack.
 const SILENCE_SLACK: Duration = Duration::from_secs(2);
@@ -57,6 +57,8 @@ pub struct Rules {
     pub zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
     pub takes_lease: bool,
+    /// Who runs the nodes.
+    pub platform: Platform,
 }
 
 impl Rules {
@@ -85,6 +87,7 @@ impl Rules {
             full_copies: None,
             zones: BTreeSet::new(),
             takes_lease: false,
+            platform: Platform::Processes,
         }
     }
 

@@ -314,7 +314,7 @@ fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
     let mut network = Network::new(4);
     network.free_bytes = Some(0);
     network.pass();
-    network.free_bytes = None;
+    network.free_bytes = Some(1 << 33);
     network.silence(3);
     network.silence(4);
     (0..100).for_each(|_| network.pass());

@@ -59,6 +59,7 @@ pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Wa
         (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
         lowest.map(|block| Warning::BlocksDamaged {
             nodes: with_damage(false),
+            platform: state.rules.platform,
             block,
         }),
         (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),

@@ -14,7 +14,7 @@ use crate::{
     },
     observe::full_copies,
     state::State,
-    types::text::names,
+    types::{policy::Declaration, policy::Policy, text::names},
 };
 
 /// The operator is warned when a budget is exceeded by this part of it: a node overshoots a little before it prunes.
@@ -82,6 +82,50 @@ pub enum DiskWarning {
         /// Largest size, KiB.
         most_kb: usize,
     },
+}
+
+impl DiskWarning {
+    /// Declares each warning as a condition.
+    pub fn declarations() -> Vec<Declaration> {
+        let node = || NodeId::numbered(3);
+        let later = Policy::warning("AxolotlDiskFullWithinAWeek").after(60);
+        vec![
+            // Later alerts would only be its consequences.
+            Policy::warning("AxolotlDiskFullWithinADay")
+                .after(0)
+                .of(&Self::DiskNearlyFull {
+                    zone: "m2".parse().ok(),
+                    node: node(),
+                    left_mb: 700,
+                }),
+            later.of(&Self::DiskFillsUp {
+                node: node(),
+                hours: 130,
+                days: 5,
+            }),
+            later.of(&Self::VolumeNotExpanded {
+                nodes: vec![node()],
+                fault: Notice::new(
+                    "kubernetes_volume_at_limit",
+                    "it has reached KUBERNETES_STORAGE_LIMIT=500Gi; raise the limit",
+                ),
+            }),
+            later.of(&Self::FullCopiesMissing {
+                have: 2,
+                wanted: 3,
+                first_block_held: true,
+            }),
+            later.of(&Self::OverBudget {
+                node: node(),
+                used_mib: 1_400,
+                budget_mib: 1_024,
+            }),
+            Policy::warning("AxolotlBackupOverdue").of(&Self::BackupFillsUp {
+                kb: 800,
+                most_kb: SECRET_KB,
+            }),
+        ]
+    }
 }
 
 impl fmt::Display for DiskWarning {
@@ -197,10 +241,18 @@ fn nearly_full(state: &State, nodes: &[&Node]) -> Option<DiskWarning> {
     });
     // A full disk ends the heartbeats, and must not end the warning.
     let all = state.nodes.all();
+    let is_in_use = |node: &Node| {
+        node.record.leaving.is_none()
+            && node.record.superseded_by.is_none()
+            && !state
+                .nodes
+                .namesakes(&node.record)
+                .any(|later| state.is_trusted(later))
+    };
     let full = all.iter().filter_map(|(label, node)| {
         Some((
             node.full_disk()
-                .filter(|_| state.is_trusted(&node.record) && state.is_expected_back(node))?,
+                .filter(|_| state.is_trusted(&node.record) && is_in_use(node))?,
             label,
         ))
     });

@@ -17,11 +17,8 @@ use crate::{
     readiness::Deployment,
     recovery::Advice,
     state::State,
-    types::{instance::Crash, reason::Reason, remedy::Remedy},
+    types::{reason::Reason, remedy::Remedy},
 };
-
-/// The exit code with which a managed node reports a full disk.
-const DISK_FULL: Crash = Crash::ExitCode { status: 28 };
 
 /// Why a validator does not vote, as far as its remedy differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +49,14 @@ fn advice(state: &State, deployment: &Deployment<'_>, now: Now) -> Notice {
     });
     // These two say only that validators are missing, and not why.
     let is_specific = |advice: &Notice| {
-        [Advice::BringBack, Advice::AddNodes]
-            .iter()
-            .all(|general| general.code() != advice.code)
+        [
+            Advice::BringBack {
+                platform: state.rules.platform,
+            },
+            Advice::AddNodes,
+        ]
+        .iter()
+        .all(|general| general.code() != advice.code)
     };
     let brake = deployment.permits.brakes().iter().find(|brake| {
         matches!(
@@ -100,13 +102,25 @@ fn remedy(state: &State, deployment: &Deployment<'_>, now: Now) -> Remedy {
     };
     let nodes =
         |wanted| -> Option<Vec<NodeId>> { Some(with(wanted)?.into_iter().map(label).collect()) };
+    // A registry that hears no node at all may be at fault itself.
+    let hears_any = verdicts
+        .values()
+        .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped));
     let is_off = |zone: &Zone| {
-        state.nodes.all().iter().all(|(label, node)| {
-            state.failure_domain(&node.record).as_ref() != Some(zone)
-                || verdicts.get(label).is_none_or(|verdict| {
-                    matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
-                })
-        })
+        let has_replica = deployment
+            .registry
+            .zones
+            .iter()
+            .flatten()
+            .any(|own| own == zone);
+        hears_any
+            && !has_replica
+            && state.nodes.all().iter().all(|(label, node)| {
+                state.failure_domain(&node.record).as_ref() != Some(zone)
+                    || verdicts.get(label).is_none_or(|verdict| {
+                        matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
+                    })
+            })
     };
     // A registry that hears no running validator takes itself for cut off, and starts nothing.
     let may_start = !observed.is_isolated(now) || with(Ailment::Silent).is_none();
@@ -144,12 +158,17 @@ fn remedy(state: &State, deployment: &Deployment<'_>, now: Now) -> Remedy {
 
 /// `reason` is that of the node's verdict, which no upgrade or maintenance excuses.
 fn ailment(state: &State, seat: &Seat, reason: Option<&Reason>) -> Option<Ailment> {
+    let node = state.nodes.by_key(&seat.member.public_key);
+    // Between its crashes, such a validator sends heartbeats and counts as healthy.
+    if node.is_some_and(|node| state.has_full_disk(node)) {
+        return Some(Ailment::FullDisk);
+    }
     let (Condition::Failed { why, .. } | Condition::Waiting { why, .. }) = &seat.condition else {
         return reason
             .filter(|_| !seat.condition.votes())
             .map(|_| Ailment::Silent);
     };
-    let node = state.nodes.by_key(&seat.member.public_key);
+
     let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
     Some(match (why, reason.unwrap_or(why)) {
         (
@@ -159,10 +178,7 @@ fn ailment(state: &State, seat: &Seat, reason: Option<&Reason>) -> Option<Ailmen
             | Reason::Unfit { .. },
             _,
         ) => return None,
-        (_, Reason::Exited { how, .. }) if *how == DISK_FULL => Ailment::FullDisk,
-        _ if reason.is_some() && node.is_some_and(|node| node.full_disk().is_some()) => {
-            Ailment::FullDisk
-        }
+        (_, Reason::Exited { how, .. }) if how.is_disk_full() => Ailment::FullDisk,
         (_, Reason::Hung) => Ailment::Hung,
         _ if seat.running == Some(false)
             && managed.is_some_and(|managed| managed.starter() == Starter::Operator) =>

@@ -315,6 +315,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
             .map(|chain| chain.document.chain().id.0),
         authority: overview.authority,
         forming: forming::awaited(state).as_ref().map(Notice::from),
+        conditions: None,
         warnings,
         plan: overview.plan,
         decisions: overview.decisions,

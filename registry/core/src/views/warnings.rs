@@ -14,9 +14,13 @@ use strum::{IntoStaticStr, VariantNames};
 use crate::{
     Now,
     observe::{fences, refusals, spares},
+    readiness::Risk,
     recovery::Recovery,
     state::State,
     types::{
+        platform::Platform,
+        policy::Declaration,
+        policy::Policy,
         replicas::{ControlPlane, MemberHealth},
         text::names,
     },
@@ -118,6 +122,8 @@ pub enum Warning {
         nodes: Vec<NodeId>,
         /// The lowest such block.
         block: Height,
+        /// Decides the advice.
+        platform: Platform,
     },
     /// Nodes have certified blocks that are not on the chain.
     ConflictingBlocks {
@@ -154,7 +160,100 @@ pub enum Warning {
     StaleSettings {
         /// Labels of the nodes.
         nodes: Vec<NodeId>,
+        /// Decides the advice.
+        platform: Platform,
     },
+}
+
+impl Warning {
+    /// Declares each warning as a condition.
+    pub fn declarations(platform: Platform) -> Vec<Declaration> {
+        let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
+        let zone = || "eu-1".parse::<Zone>().expect("a valid name");
+        let (critical, warning, info) = (Policy::critical, Policy::warning, Policy::INFO);
+        let damaged = critical("AxolotlDiskDamaged");
+        vec![
+            critical("AxolotlCannotHeal").of(&Self::CannotHeal {
+                fault: Notice::new("no_image", "there is no image axolotl-node"),
+            }),
+            critical("AxolotlDataLost").of(&Self::DataLost { nodes: nodes() }),
+            damaged.of(&Self::BlocksDamaged {
+                nodes: nodes(),
+                block: Height(12),
+                platform,
+            }),
+            damaged.of(&Self::ConflictingBlocks { nodes: nodes() }),
+            damaged.of(&Self::StoreLostWrites),
+            warning("AxolotlDiskDamaged").of(&Self::BlocksRepaired { nodes: nodes() }),
+            warning("AxolotlHeadInFuture").of(&Self::HeadInFuture { seconds: 3_600 }),
+            warning("AxolotlCertificateExpiresSoon").fails_strict().of(
+                &Self::CertificateExpiring {
+                    nodes: nodes(),
+                    time: "2026-01-30T00:00:00Z".to_owned(),
+                },
+            ),
+            warning("AxolotlHealingBlocked").of(&Self::ApproveAgain {
+                epoch: Epoch(9),
+                change: "set gas-limit=30000000".to_owned(),
+            }),
+            warning("AxolotlNoStandbyRegistry")
+                .after(60)
+                .fails_strict()
+                .of(&Self::NoStandby),
+            warning("AxolotlStoreDegraded")
+                .after(60)
+                .fails_strict()
+                .of(&Self::StoreDegraded {
+                    member: "m2".to_owned(),
+                    cause: "timed out".to_owned(),
+                }),
+            warning("AxolotlZoneAtRisk")
+                .after(60)
+                .fails_strict()
+                .of(&Self::ZoneAtRisk {
+                    zone: Some(zone()),
+                    why: (&Risk::StoreQuorumLost).into(),
+                }),
+            warning("AxolotlMaintenanceExpired")
+                .fails_check()
+                .of(&Self::MaintenanceExpired { zone: zone() }),
+            warning("AxolotlSparesMissing")
+                .after(60)
+                .fails_check()
+                .of(&Self::SparesMissing {
+                    ready: 0,
+                    wanted: 1,
+                    managed: false,
+                }),
+            info.of(&Self::AlertsUndelivered {
+                cause: "connection refused".to_owned(),
+            }),
+            info.of(&Self::NoCharter),
+            info.of(&Self::OwnerShare {
+                owner: "acme".parse().expect("a valid name"),
+                seats: 2,
+                n: 5,
+            }),
+            info.of(&Self::TemplateIgnored {
+                differences: "config.chainId".to_owned(),
+            }),
+            info.of(&Self::StaleSettings {
+                nodes: nodes(),
+                platform,
+            }),
+            info.of(&Self::OpenRegistration),
+            info.of(&Self::PlainHttp),
+            info.of(&Self::TrustNeverMet { validators: 4 }),
+            info.of(&Self::FullZone {
+                zone: Some(zone()),
+                validators: 3,
+                n: 4,
+                quorum: 3,
+                loss: ZoneLoss::Stop,
+            }),
+            info.of(&Self::ShutDown),
+        ]
+    }
 }
 
 impl fmt::Display for Warning {
@@ -168,9 +267,9 @@ impl fmt::Display for Warning {
                 "the data directory of {} has vanished; do not stop such a node before it has been replaced",
                 names(nodes, ", ")
             ),
-            Self::BlocksDamaged { nodes, block } => write!(f,
+            Self::BlocksDamaged { nodes, block, platform } => write!(f,
                 "blocks are damaged or lost on {}, the first at height {block}; they are fetched from any node that has them. \
-                 If none does, keep all disks and run `axolotl restore --dry-run`", names(nodes, ", ")),
+                 If none does, keep all disks and {}", names(nodes, ", "), platform.restore()),
             Self::ConflictingBlocks { nodes } => write!(f,
                 "old copies or retired keys have signed a fork, whose blocks are on {}. Gateways leave these nodes out; stop them, and \
                  keep their disks: clients may hold receipts of those blocks", names(nodes, ", ")),
@@ -186,11 +285,11 @@ impl fmt::Display for Warning {
                 f,
                 "the webhook receiver did not accept an alert: {cause}; check it with `axolotl registry alerts test`"
             ),
-            Self::StaleSettings { nodes } => write!(
+            Self::StaleSettings { nodes, platform } => write!(
                 f,
-                "nodes are running with outdated settings: {}; restart them one at a time with \
-                 SIGKILL or `kubectl delete pod`, or restart the chain with `axolotl down` and `up`",
-                names(nodes, ", ")
+                "nodes are running with outdated settings: {}; restart them one at a time {}",
+                names(nodes, ", "),
+                platform.restart()
             ),
             Self::ZoneAtRisk { zone, why } => {
                 match zone {
@@ -301,10 +400,10 @@ pub(crate) struct ShellReports {
 
 impl ShellReports {
     /// Returns a warning for each condition that holds.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
+    pub(crate) fn warnings(&self, platform: Platform) -> impl Iterator<Item = Warning> {
         let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
         let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
-        let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes });
+        let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes, platform });
         let alone = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
         let down = self
             .control

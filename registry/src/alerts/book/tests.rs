@@ -3,10 +3,11 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     Epoch, Height, Versions,
     registry_api::{
-        MaintenancePhase, MaintenanceStatus, NodeStatus, Notice, ObserverStatus, Role, SpareStatus,
-        Symptom,
+        Halt, MaintenancePhase, MaintenanceStatus, NodeState, NodeStatus, Notice, ObserverStatus,
+        Role, SpareStatus, Symptom, SymptomCode,
     },
 };
+use axolotl_registry_core::Warning;
 
 use super::*;
 
@@ -35,7 +36,7 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         detail: None,
         reason: None,
         reason_data: None,
-        voting: true,
+        voting: state == NodeState::Healthy,
         symptom: None,
         proposal_faults: None,
         peers: 3,
@@ -88,6 +89,7 @@ fn status(failed: u64) -> StatusResponse {
         chain_id: Some(7_777),
         forming: None,
         warnings: Vec::new(),
+        conditions: None,
         plan: Vec::new(),
         decisions: Vec::new(),
         kept_data: Vec::new(),
@@ -109,6 +111,15 @@ fn codes(alerts: &[Alert]) -> Vec<(AlertStatus, &str)> {
         .iter()
         .map(|alert| (alert.status, alert.code.as_str()));
     code.collect()
+}
+
+/// Returns the alerts that a status raises within minutes.
+fn alerts_of(status: &StatusResponse) -> Vec<Alert> {
+    let found = conditions::of(status).into_iter();
+    found
+        .filter(|one| one.severity > Severity::Info && one.delay_s <= 300)
+        .map(Alert::from)
+        .collect()
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -138,23 +149,30 @@ fn a_condition_is_one_alert_until_it_is_over() {
         let codes = ["margin_used_up", "node_failed"];
         codes.map(|code| (at, status, code.to_owned()))
     };
-    assert_eq!(watch(&mut book, 10..40, 1), all(30, Firing));
+    assert_eq!(watch(&mut book, 10..80, 1), all(70, Firing));
     // It flickers: the same alert.
-    assert_eq!(watch(&mut book, 40..45, 0), []);
-    assert_eq!(watch(&mut book, 45..60, 1), []);
-    assert_eq!(watch(&mut book, 60..100, 0), all(69, Resolved));
+    assert_eq!(watch(&mut book, 80..85, 0), []);
+    assert_eq!(watch(&mut book, 85..100, 1), []);
+    assert_eq!(watch(&mut book, 100..140, 0), all(109, Resolved));
 }
 
 #[test]
 fn an_alert_of_an_earlier_process_is_not_repeated_and_is_resolved() {
     let mut book = AlertBook::new(Severity::Warning);
-    book.resume(conditions(&status(1)).into_iter(), Now::from_secs(15));
+    book.resume(alerts_of(&status(1)).into_iter(), Now::from_secs(15));
     // A new process takes that long to find out that the node is still down.
     assert_eq!(watch(&mut book, 0..15, 0), []);
     assert_eq!(watch(&mut book, 15..60, 1), []);
     let resolved =
         ["margin_used_up", "node_failed"].map(|code| (69, AlertStatus::Resolved, code.to_owned()));
     assert_eq!(watch(&mut book, 60..100, 0), resolved);
+}
+
+#[test]
+fn a_routine_replacement_wakes_nobody() {
+    let mut book = AlertBook::new(Severity::Warning);
+    assert_eq!(watch(&mut book, 0..45, 1), []);
+    assert_eq!(watch(&mut book, 45..1_000, 0), []);
 }
 
 #[test]
@@ -171,33 +189,6 @@ fn what_is_below_the_severity_is_not_sent() {
     let lost = watch(&mut book, 60..90, 2);
     let expected = (80, AlertStatus::Firing, "quorum_lost".to_owned());
     assert_eq!(lost, [expected]);
-}
-
-#[test]
-fn warnings_have_the_severity_of_their_kind() {
-    let table = [
-        ("cut_off", Severity::Critical),
-        ("refused", Severity::Critical),
-        ("old_store", Severity::Critical),
-        ("cannot_heal", Severity::Critical),
-        ("data_lost", Severity::Critical),
-        ("orphaned_data", Severity::Critical),
-        ("shutting_down", Severity::Info),
-        ("open_registration", Severity::Info),
-        ("stale_settings", Severity::Info),
-        ("alerts_undelivered", Severity::Warning),
-        ("backup_overdue", Severity::Warning),
-        ("backup_failed", Severity::Warning),
-        ("backup_lagging", Severity::Warning),
-        ("not_there", Severity::Warning),
-    ];
-    for (code, severity) in table {
-        let mut status = status(0);
-        status.warnings.push(Notice::new(code, "text"));
-        let found = conditions(&status);
-        assert_eq!(found.len(), 1, "{found:?}");
-        assert_eq!(found[0].severity, severity, "{code}");
-    }
 }
 
 #[test]
@@ -221,7 +212,7 @@ fn a_zone_that_fails_as_a_whole_is_one_alert() {
         }
     };
     let codes = |status: &StatusResponse| -> Vec<String> {
-        let found = conditions(status).into_iter();
+        let found = alerts_of(status).into_iter();
         found.map(|alert| alert.code).collect()
     };
     place(&mut status, ["a", "b", "c", "c"]);
@@ -244,7 +235,7 @@ fn a_validator_that_lies_is_critical() {
         age_ms: 10,
         reporters: Vec::new(),
     });
-    let found = conditions(&status);
+    let found = alerts_of(&status);
     let liar = found.iter().find(|alert| alert.code == "equivocating");
     assert_eq!(liar.unwrap().severity, Severity::Critical, "{found:?}");
 }
@@ -293,13 +284,9 @@ fn a_maintenance_excuses_its_own_nodes_only() {
             nodes: vec![NodeId::numbered(reserved)],
             waiting: None,
         });
-        let found: Vec<String> = conditions(&status)
-            .into_iter()
-            .map(|one| one.code)
-            .collect();
+        let found: Vec<String> = alerts_of(&status).into_iter().map(|one| one.code).collect();
         assert_eq!(found, expected);
     }
-    assert_eq!(severity_of_warning(MAINTENANCE_EXPIRED), Severity::Warning);
 }
 
 #[test]

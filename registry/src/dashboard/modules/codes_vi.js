@@ -24,7 +24,7 @@ export const codes = {
   hung: "đĩa hoặc luồng đồng thuận của nút bị treo", certificate_expiring: "chứng chỉ TLS của {nodes} chỉ còn hiệu lực đến {time}; hãy gia hạn",
   blocks_stopped: "chuỗi dừng ở khối {height}: không có khối mới trong {seconds} giây", blocks_resumed: "đã có khối mới sau {seconds} giây",
   upgrade_needs_blocks: "đã khởi động lại các nút hỏng với bản phát hành khác; đang chờ khối mới", switch_on: "{zones} đang tắt hoặc mất kết nối; hãy bật lại",
-  restart_nodes: "{nodes} không phản hồi; hãy kiểm tra máy, đĩa và mạng, rồi khởi động lại với dữ liệu cũ", start_nodes: "{nodes} đã bị dừng; hãy chạy `axolotl nodes start`",
+  restart_nodes: "{nodes} không phản hồi; hãy kiểm tra máy, đĩa, mạng và chứng chỉ, rồi khởi động nút nào đang tắt", start_nodes: "{nodes} đã bị dừng; hãy chạy `axolotl nodes start`",
   free_space: "đĩa của {places} đã đầy; hãy giải phóng hoặc mở rộng đĩa, và giữ dữ liệu của các nút", check_disks: "{nodes} bị treo; hãy sửa thiết bị lưu trữ, hoặc đổi bản phát hành",
   change_release: "{nodes} bị sập; hãy xem nhật ký, hoặc chạy `axolotl upgrade` với một bản phát hành tốt", await_nodes: "hãy chờ {nodes} khởi động và đồng bộ",
   check_network: "đủ validator đang chạy, nhưng chúng bị chia cắt hoặc quá tải; hãy chạy `axolotl doctor` trên từng máy",
@@ -32,7 +32,8 @@ export const codes = {
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
   backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",
-  stale_settings: "{nodes} đang chạy với cấu hình cũ; hãy khởi động lại lần lượt từng nút bằng SIGKILL hoặc kubectl delete pod, hoặc chạy axolotl down rồi up",
+  stale_settings: "{nodes} đang chạy với cấu hình cũ; hãy khởi động lại lần lượt từng nút",
+  margin_used_up: "thêm một sự cố nữa là chuỗi dừng: {voting} trên {validators} validator đang bỏ phiếu", seats_missing: "chỉ {voting} trên {target} ghế có validator đang bỏ phiếu",
   open_registration: "đăng ký đang mở: ai đến được cổng này cũng vào được; hãy đặt REGISTRATION=token", shut_down: "đã tắt: không khởi động gì cho đến khi registry chạy lại",
 
   // Events
@@ -40,7 +41,7 @@ export const codes = {
   runtime_returned: "môi trường chạy đã trả lời lại", registered: "{node} đã đăng ký (lần khởi động {incarnation})", genesis_formed: "khối khởi nguyên của chuỗi {chain_id} đã được tạo: {validators}",
   healthy: "{node} khỏe", failed: "{node} hỏng: {why}", unreachable: "không liên lạc được với {node}: {why}", not_voting: "phiếu của {node} không đến được các nút khác",
   equivocated: "đã ký hai thông điệp mâu thuẫn", votes_again: "{node} bỏ phiếu trở lại", leads: "{node} dẫn đầu", node_added: "thêm {node}", spawned: "{node} đã được khởi động",
-  restarted: "{node} đã được khởi động lại với dữ liệu của nó", started_by_hand: "{node} được khởi động bằng tay", exited: "{node} đã kết thúc: {how}", stopped: "đã bị dừng có chủ ý",
+  restarted: "đang khởi động lại {node}", started_by_hand: "{node} được khởi động bằng tay", exited: "{node} đã kết thúc: {how}", stopped: "đã bị dừng có chủ ý",
   stopped_by_registry: "đã bị registry dừng", taken_out: "{node} đã dừng: người vận hành đưa nút này ra khỏi mạng", removal_decided: "{node} sẽ bị gỡ bỏ", removed: "{node} đã bị gỡ bỏ",
   epoch_signed: "kỷ nguyên {epoch} đã ký", epoch_in_force: "kỷ nguyên {epoch} có hiệu lực: {validators} bỏ phiếu, túc số {quorum}", epoch_void: "kỷ nguyên {epoch} không kịp vào khối và bị hủy",
   no_blocks: "không có khối mới", scaled: "{have} validator sẽ thành {wanted}, lần lượt từng nút", leaving: "{node} rời nhóm validator rồi dừng", kill_requested: "{node} bị hạ gục theo yêu cầu, như khi hỏng", approved: "{node} được chấp thuận: có thể trở thành validator",

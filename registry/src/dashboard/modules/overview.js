@@ -186,25 +186,32 @@ function notice({ key, kind }) {
   return element;
 }
 
+/** The table of nodes shows their faults, and a condition that only fails a check is explained by others. */
+function needsNotice({ severity, node, fails }) {
+  return severity === "critical" || !(node || (severity === "info" && fails));
+}
+
+/** Returns the text of a condition. Two have a nested cause, which is translated too. */
+function describe(condition) {
+  const { code, data } = condition;
+  if (code === "halted") return t("halted_notice", { height: number(data.height), advice: explain(data.advice) });
+  return code === "healing_blocked" ? t("healing_blocked", { cause: explain(data.why) }) : explain(condition);
+}
+
 /** Shows what somebody should know on every view. */
 export function showNotices(status, connection, since, refusal) {
   const notices = [];
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
-  const halt = status?.readiness?.halted;
-  if (halt) notices.push({ key: "halted", kind: "bad", text: t("halted_notice", { height: number(halt.height), advice: explain(halt.advice) }) });
   // A standby without an active registry says whether blocks have stopped.
   if (refusal) notices.push({ key: "refusal", kind: "bad", text: refusal });
   const reserved = status?.maintenance;
   if (reserved && reserved.phase !== "expired") notices.push({ key: "maintenance", kind: "", text: t("maintenance_notice", { zone: reserved.zone }) });
-  const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter((found) => found && !(found.code === "full_zone" && found.data.loss !== "stop"));
-  // What blocks healing, unless a warning says it already.
-  const blocked = status?.readiness?.blocked.find((why) => ofRegistry.every((shown) => shown.code !== why.code));
-  if (blocked) notices.push({ key: "healing_blocked", kind: "bad", text: t("healing_blocked", { cause: explain(blocked) }) });
+  const ofRegistry = [...(status?.conditions ?? []).filter(needsNotice), status?.forming].filter(Boolean);
   ofRegistry.forEach((found, at) => {
     // One code may be raised for several nodes or owners.
     const repeats = ofRegistry.slice(0, at).filter((other) => other.code === found.code).length;
-    notices.push({ key: `registry ${found.code} ${repeats || ""}`.trim(), kind: "", text: explain(found) });
+    notices.push({ key: `registry ${found.code} ${repeats || ""}`.trim(), kind: found.severity === "critical" ? "bad" : "", text: describe(found) });
   });
   show(byId("notices"), notices, (item) => item.key, notice);
 }

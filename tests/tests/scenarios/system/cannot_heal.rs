@@ -91,9 +91,7 @@ async fn a_missing_program_a_full_disk_and_lost_data_raise_alerts() -> anyhow::R
     warns_of(&cluster, None).await?;
     fill(&ballast, LITTLE_BYTES)?;
     warns_of(&cluster, Some("MiB free")).await?;
-    monitoring
-        .fired(&["AxolotlCannotHeal", "AxolotlHealingBlocked"])
-        .await?;
+    monitoring.fired(&["AxolotlCannotHeal"]).await?;
     traffic.wait_for_more(2, START).await?;
 
     wait::until("a node to exit for lack of space", START, async || {

@@ -28,6 +28,35 @@ async fn the_compose_file_starts_a_chain() -> anyhow::Result<()> {
         checks::reach(client, 1).await?;
     }
     checks::same_chain(&clients).await?;
+    wait::until(
+        "the check inside the registry's container",
+        START,
+        async || {
+            let shown = docker::docker(&[
+                "exec",
+                &cluster.container("registry"),
+                "axolotl",
+                "status",
+                "--check",
+                "--strict",
+                "--json",
+            ])
+            .await?;
+            let status: serde_json::Value = serde_json::from_str(&shown)?;
+            ensure!(
+                status["gateway"]["state"] == "ready",
+                "{}",
+                status["gateway"]
+            );
+            let conditions = status["conditions"].as_array();
+            ensure!(
+                conditions.is_some_and(|all| all.iter().all(|one| one["severity"] == "info")),
+                "{conditions:?}"
+            );
+            Ok(())
+        },
+    )
+    .await?;
     // Nothing is open to other machines, nobody is root, and only the registry has the socket.
     for name in ["registry", "node1", "node2", "node3", "node4"] {
         let format = "{{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} \

@@ -25,6 +25,7 @@ mod checks;
 mod client;
 mod deployment;
 mod governance;
+mod green;
 mod halts;
 mod maintenance;
 mod outages;

@@ -14,6 +14,7 @@ use axolotl_client::{
 };
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_genesis::{read_served, read_template};
+use axolotl_registry_core::conditions::has_target_nodes;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{Plan, Role, Source, marks::Security};
 use axolotl_storage::files::create_private_dir;
@@ -31,7 +32,7 @@ use crate::{
         running,
     },
     settings::{Settings, report},
-    status::{gateway::GatewayStatus, has_target_nodes},
+    status::gateway::GatewayStatus,
     up::{
         UpArgs,
         chain::Chain,
@@ -333,7 +334,7 @@ async fn wait(
                 .map(|(_, text)| text)
                 .collect();
             let is_waiting = args.awaits_take_over() && needs_take_over(&status);
-            if !is_waiting && has_target_nodes(&status) && status.consensus_possible {
+            if !is_waiting && has_target_nodes(&status, |_| false) && status.consensus_possible {
                 let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     return Ok((status, gateway));

@@ -18,6 +18,7 @@ mod fleet;
 mod forecasts;
 mod forks;
 mod frontier;
+mod green;
 pub(crate) mod heavy;
 mod history;
 mod late_calls;
@@ -353,6 +354,7 @@ pub(crate) struct World {
     late_calls: LateCalls,
     damage: disks::Harm,
     witnessed: frontier::Witnessed,
+    green: green::GreenWatch,
     lasting: liveness::Lasting,
     lives: u64,
     /// Nodes that ever met each start.
@@ -425,6 +427,7 @@ impl World {
             late_calls: LateCalls::default(),
             damage: disks::Harm::default(),
             witnessed: frontier::Witnessed::default(),
+            green: green::GreenWatch::default(),
             lasting: liveness::Lasting::default(),
             lives: 0,
             met: BTreeMap::new(),

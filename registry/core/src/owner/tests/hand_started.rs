@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::registry_api::{Directive, RecoveryAnswer};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -17,6 +17,8 @@ pub(super) struct Site<'a> {
     pub(super) running: BTreeMap<u8, u64>,
     /// The epoch that the nodes report.
     pub(super) epoch: u64,
+    /// Fields that replace those in the heartbeats of a node.
+    pub(super) reports: BTreeMap<u8, Value>,
 }
 
 impl<'a> Site<'a> {
@@ -35,6 +37,7 @@ impl<'a> Site<'a> {
             life,
             running: BTreeMap::new(),
             epoch: 0,
+            reports: BTreeMap::new(),
         };
         site.input(|core, at| core.observe(at, Vec::new(), true))
             .unwrap();
@@ -119,10 +122,19 @@ impl<'a> Site<'a> {
             for (node, incarnation) in self.running.clone() {
                 let signed = self.signed(node);
                 let height = self.life.at.wall_ms / 5_000;
-                let beat = json!({
+                let mut beat = json!({
                     "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": height, "epoch": self.epoch,
                     "tx_pool_size": 0, "peers": 3, "voting": true,
                 });
+                for (name, value) in self
+                    .reports
+                    .get(&node)
+                    .and_then(Value::as_object)
+                    .into_iter()
+                    .flatten()
+                {
+                    beat[name] = value.clone();
+                }
                 self.input(|core, at| {
                     core.heartbeat(at, signed, serde_json::from_value(beat).unwrap())
                 })
@@ -142,6 +154,7 @@ impl<'a> Site<'a> {
             life,
             running: self.running,
             epoch: self.epoch,
+            reports: self.reports,
         }
     }
 }

@@ -22,7 +22,7 @@ use axolotl_common::{
 use crate::{
     Now,
     recovery::{Change, Epochs, Facts, Seen, Step, machine::Recovery},
-    types::{ledger::Memory, refusal::Refused},
+    types::{ledger::Memory, platform::Platform, refusal::Refused},
 };
 
 pub(super) const CHAIN: ChainRef = ChainRef {
@@ -217,6 +217,7 @@ impl World {
             epochs: self.epochs(),
             nodes: nodes.collect(),
             trust: self.trust,
+            platform: Platform::default(),
             endorsements: crate::endorsements::Endorsements::default(),
             unfit: Vec::new(),
             frontier: None,

@@ -5,7 +5,7 @@ use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RISK};
 
 use super::{
-    archive,
+    archive, green,
     shell::Kind,
     site::{REMOTE, Site, eventually, validators, warns},
 };
@@ -32,6 +32,7 @@ pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
                 "{}",
                 String::from_utf8_lossy(&check.stderr)
             );
+            green::is_true(site).await?;
             Ok(status)
         })
         .await
@@ -44,6 +45,7 @@ pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
     });
     tokio::select! {
         status = whole() => status,
+        lie = green::lasting_lie(site) => Err(lie),
         Ok(unit) = crashed => anyhow::bail!("{} has exited by itself", unit.name),
     }
 }

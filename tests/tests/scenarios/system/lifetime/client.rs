@@ -104,6 +104,15 @@ impl Client {
         self.receipts.borrow().len()
     }
 
+    /// Returns every acknowledged transaction.
+    pub(super) fn hashes(&self) -> Vec<B256> {
+        self.receipts
+            .borrow()
+            .iter()
+            .map(|sent| sent.hash)
+            .collect()
+    }
+
     /// Returns the hashes of the first, the middle and the last acknowledged transaction.
     pub(super) fn samples(&self) -> [B256; 3] {
         let all = self.receipts.borrow();

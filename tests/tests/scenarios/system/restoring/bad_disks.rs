@@ -364,6 +364,8 @@ async fn a_store_that_lost_a_write_waits_for_an_operator() -> anyhow::Result<()>
         "{:?}",
         status.warnings
     );
+    let monitoring = Monitoring::of_registry(&site.shell.0.registry_url(), 4).await?;
+    monitoring.fired(&["AxolotlHealingBlocked"]).await?;
     site.shell.run("nodes revoke node2").await?;
     site.shell
         .run("registry take-over --data-dir chain/registry")

@@ -1,9 +1,13 @@
 //! How many more validators may fail before no block is decided.
 
-use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
+use axolotl_common::{
+    NodeId,
+    registry_api::{NodeStatus, Role, StatusResponse},
+};
+use serde::Serialize;
 
 /// Validators of the epoch in force, as the registry hears them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct QuorumMargin {
     /// Validators of the epoch.
     pub validators: usize,
@@ -41,10 +45,27 @@ impl QuorumMargin {
 }
 
 /// Returns the nodes that are out of service because their zone is under maintenance.
-pub(crate) fn planned_absences(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
+pub fn planned_absences(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
     status.nodes.values().filter(move |node| {
         status.is_under_maintenance(&node.id) && (!node.is_healthy || node.symptom.is_some())
     })
+}
+
+/// Whether as many nodes as the target are healthy or `is_excused`, not counting spares and observers.
+pub fn has_target_nodes(status: &StatusResponse, is_excused: impl Fn(&NodeId) -> bool) -> bool {
+    let present = status
+        .nodes
+        .values()
+        .filter(|node| node.is_healthy || is_excused(&node.id));
+    let with = |roles: &[Role]| {
+        present
+            .clone()
+            .filter(|node| roles.contains(&node.role))
+            .count()
+    };
+    with(&[Role::Validator])
+        + with(&[Role::Learner, Role::Standby]).saturating_sub(status.spares.target)
+        >= status.target_nodes
 }
 
 #[cfg(test)]

@@ -1,0 +1,82 @@
+//! Compares a passing `status --check --strict` with what the run knows.
+
+use axolotl_common::registry_api::{CheckLevel, StatusResponse, ZoneLoss};
+
+use super::World;
+use crate::sim::{
+    invariants::Violation,
+    ledger::number_of,
+    net::Micros,
+    node::{Node, Reply},
+};
+
+const CHECK_INTERVAL: Micros = 4_000_000;
+/// For how long the check may pass wrongly (docs/readiness.md).
+const DETECTION_TIME: Micros = 30_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct GreenWatch {
+    next_check: Micros,
+    /// Since when every check has passed wrongly.
+    wrong_since: Option<Micros>,
+}
+
+impl World {
+    pub(super) fn check_green(&mut self, which: Reply) -> Result<(), Violation> {
+        if self.now < self.green.next_check {
+            return Ok(());
+        }
+        self.green.next_check = self.now + CHECK_INTERVAL;
+        let status = self.input(which, false, |core, at| {
+            core.status(at, Vec::new(), Vec::new())
+        })?;
+        let green = status.filter(|status| {
+            !status
+                .conditions
+                .iter()
+                .flatten()
+                .any(|one| one.fails(CheckLevel::Strict))
+        });
+        let Some(fault) = green.and_then(|status| self.hidden_fault(&status)) else {
+            self.green.wrong_since = None;
+            return Ok(());
+        };
+        match self.now - *self.green.wrong_since.get_or_insert(self.now) > DETECTION_TIME {
+            true => self.broken("green", format!("the strict check passes, but {fault}")),
+            false => Ok(()),
+        }
+    }
+
+    fn hidden_fault(&self, status: &StatusResponse) -> Option<String> {
+        let chain = self.newest_chain();
+        let votes = |node: &&Node| {
+            node.running.is_some() && !node.is_unfit() && !self.lasting.is_hung(node.number)
+        };
+        let seated = chain
+            .set
+            .members()
+            .iter()
+            .filter_map(|member| self.nodes.get(number_of(member)));
+        let voting = seated.filter(votes).count();
+        if voting < status.target_nodes {
+            return Some(format!(
+                "{voting} of {} validators vote",
+                status.target_nodes
+            ));
+        }
+        let mut running = self.nodes.iter().filter(|node| node.running.is_some());
+        if !running.any(|node| node.disk.chain.height() >= chain.height()) {
+            return Some(format!("no running node has block {}", chain.height()));
+        }
+        let mut tolerated = status
+            .readiness
+            .losses
+            .iter()
+            .filter(|one| one.loss == ZoneLoss::Replacement);
+        let fatal = tolerated.find(|one| voting < chain.set.quorum() + one.nodes.len())?;
+        Some(format!(
+            "the loss of {:?} would halt the chain",
+            fatal.nodes
+        ))
+    }
+}

@@ -1,0 +1,85 @@
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{CheckLevel, Halt, Role},
+};
+use serde_json::json;
+
+use super::*;
+
+/// Returns what a registry of release 0.5 reports of four validators and four other healthy nodes.
+fn status() -> StatusResponse {
+    let node = |number: u64| {
+        let node = json!({
+            "id": NodeId::numbered(number), "address": "", "port": 1, "is_leader": false, "is_healthy": true, "last_seen": "",
+            "height": 9, "tx_pool_size": 0, "peer_id": "", "addresses": [], "http_url": "", "rpc_url": "", "approved": true,
+            "role": if number <= 4 { Role::Validator } else { Role::Standby }, "state": "healthy", "voting": number <= 4,
+            "peers": 7, "incarnation": 1, "version": "0.5.0", "managed": false,
+        });
+        (NodeId::numbered(number), node)
+    };
+    serde_json::from_value(json!({
+        "total_nodes": 8, "healthy_nodes": 8, "min_nodes": 2, "max_nodes": 10, "target_nodes": 4, "consensus_possible": true,
+        "scale_threshold": 2, "quorum": 3, "epoch": 0, "height": 9, "registration": "token", "chain_id": 7, "warnings": [],
+        "plan": [], "decisions": [], "nodes": BTreeMap::from_iter((1..=8).map(node)),
+    })).unwrap()
+}
+
+fn failed(status: &StatusResponse, check: CheckLevel) -> Vec<String> {
+    of(status)
+        .into_iter()
+        .filter(|one| one.fails(check))
+        .map(|one| one.code)
+        .collect()
+}
+
+#[test]
+fn a_healthy_chain_has_no_condition() {
+    assert_eq!(of(&status()), []);
+}
+
+#[test]
+fn healthy_nodes_do_not_make_up_for_missing_seats() {
+    let mut status = status();
+    status.quorum = 2;
+    for node in status.nodes.values_mut().skip(2) {
+        (node.role, node.voting) = (Role::Standby, false);
+    }
+    assert!(failed(&status, CheckLevel::Check).is_empty());
+    assert_eq!(failed(&status, CheckLevel::Strict), ["seats_missing"]);
+}
+
+#[test]
+fn a_halt_with_healthy_validators_is_no_lost_quorum() {
+    let mut status = status();
+    status.consensus_possible = false;
+    status.readiness.halted = Some(Box::new(Halt {
+        height: Height(9),
+        seconds: 20,
+        advice: None,
+    }));
+    assert_eq!(failed(&status, CheckLevel::Strict), ["halted"]);
+}
+
+#[test]
+fn a_halted_upgrade_alerts() {
+    let mut status = status();
+    status.upgrade = serde_json::from_value(
+        json!({"release": "r", "phase": "halted", "upgraded": 1, "nodes": 4}),
+    )
+    .unwrap();
+    assert_eq!(failed(&status, CheckLevel::Strict), ["upgrade_halted"]);
+    assert_eq!(of(&status)[0].severity, Severity::Warning);
+}
+
+#[test]
+fn one_cause_raises_one_alert() {
+    let mut status = status();
+    status.readiness.blocked = vec![(&Fence::CutOff).into()];
+    assert_eq!(of(&status)[0].severity, Severity::Critical);
+    status.warnings = status.readiness.blocked.clone();
+    assert_eq!(
+        failed(&status, CheckLevel::Check),
+        ["cut_off", "healing_blocked"]
+    );
+    assert_eq!(of(&status)[1].severity, Severity::Info);
+}

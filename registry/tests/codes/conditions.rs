@@ -1,0 +1,182 @@
+//! The catalogue of conditions against its readers: the webhook, the metric with its rules, the runbooks and the reference.
+
+use std::time::Duration;
+
+use axolotl_common::registry_api::{CheckLevel, Severity, StatusResponse};
+use axolotl_registry::{
+    alerts::{
+        book::AlertBook,
+        message::{Format, body},
+    },
+    metrics::Metrics,
+};
+use axolotl_registry_core::conditions::{UNDECLARED, catalogue, evaluate};
+use serde_json::{Value, json};
+
+use super::*;
+
+/// These alerts must also fire without an active registry, so their rules read the metrics of replicas, nodes and gateways.
+const OWN_METRICS: [&str; 4] = [
+    "AxolotlChainHalted",
+    "AxolotlStoreUnavailable",
+    "AxolotlMisbehavingValidator",
+    "AxolotlCertificateExpiresSoon",
+];
+
+/// Returns the catalogue, and an error of a runtime.
+fn all() -> Vec<Declaration> {
+    let undeclared = Declaration {
+        sample: Notice::new("any other", "text"),
+        policy: UNDECLARED,
+    };
+    [catalogue(PLATFORM), vec![undeclared]].concat()
+}
+
+pub(super) fn reference() -> String {
+    let mut text = String::from("\n## Conditions\n\n");
+    text += "`conditions` in `GET /status`. Each fails its [check](readiness.md) at once, and alerts after its delay.\n\n";
+    text += "| Code | Severity | Delay | Fails | Alert and runbook |\n|---|---|---|---|---|\n";
+    for Declaration { sample, policy } in all() {
+        let fails = match policy.fails {
+            Some(CheckLevel::Check) => "`--check`",
+            Some(CheckLevel::Strict) => "`--strict`",
+            None => "",
+        };
+        let alert = policy
+            .alert
+            .map(|alert| format!("[{alert}](runbooks.md#{})", alert.to_lowercase()));
+        text += &format!(
+            "| `{}` | {} | {} s | {fails} | {} |\n",
+            sample.code,
+            policy.severity.code(),
+            policy.delay_s,
+            alert.unwrap_or_default()
+        );
+    }
+    text.replace("`any other`", "An error of the runtime or the signer")
+}
+
+/// Returns the status of a chain whose only fault is this one.
+fn status_with(sample: &Notice) -> StatusResponse {
+    let mut status: StatusResponse = serde_json::from_value(json!({
+        "total_nodes": 0, "healthy_nodes": 0, "min_nodes": 0, "max_nodes": 0, "target_nodes": 0, "consensus_possible": true,
+        "scale_threshold": 0, "quorum": 0, "epoch": 0, "height": 1, "registration": "token", "chain_id": 7, "warnings": [sample],
+        "plan": [], "decisions": [], "nodes": {},
+    })).unwrap();
+    status.conditions = Some(evaluate(&status));
+    // As a command reads it.
+    serde_json::from_value(json!(status)).unwrap()
+}
+
+#[test]
+fn webhook_rules_and_check_agree_on_every_code() {
+    let rules = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
+    let runbooks = fs::read_to_string("../docs/runbooks.md").unwrap();
+    let (mut codes, mut selectors) = (BTreeSet::new(), BTreeSet::new());
+    for Declaration { sample, policy } in all() {
+        let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.delay_s);
+        assert!(codes.insert(code.clone()), "{code} is declared twice");
+        let status = status_with(&sample);
+        let [condition] = status.conditions.as_deref().unwrap() else {
+            panic!("{code}: {:?}", status.conditions)
+        };
+        assert_eq!(
+            (&condition.notice(), condition.fails),
+            (&sample, policy.fails)
+        );
+        assert!(
+            policy.severity < Severity::Critical || condition.fails(CheckLevel::Check),
+            "{code}"
+        );
+
+        let mut book = AlertBook::new(Severity::Warning);
+        let sent = (0..1_000)
+            .find_map(|at| Some((at, book.compare(Duration::from_secs(at), &status).pop()?)));
+        let Some(alert) = policy.alert else {
+            assert_eq!((policy.severity, sent), (Severity::Info, None), "{code}");
+            continue;
+        };
+        let (at, sent) = sent.expect(code);
+        let sent: Value = serde_json::from_slice(&body(Format::Json, "", "", &sent)).unwrap();
+        assert_eq!(
+            (at, sent["severity"].as_str()),
+            (delay, Some(severity)),
+            "{code}"
+        );
+
+        let series =
+            format!(r#"code="{code}",severity="{severity}",alert="{alert}",delay="{delay}s"}} 1"#);
+        assert!(
+            Metrics::new().text(&status, &[]).contains(&series),
+            "{series}"
+        );
+        let selector = format!(
+            r#"axolotl_registry_conditions{{alert="{alert}", delay="{delay}s", severity!="info"}}"#
+        );
+        let mut of_alert = rules
+            .split("- alert: ")
+            .filter(|rule| rule.lines().next() == Some(alert));
+        let rule = match OWN_METRICS.contains(&alert) {
+            true => of_alert.find(|rule| rule.contains(&format!("severity: {severity}\n"))),
+            // The alert inherits the severity of the series.
+            false => of_alert.find(|rule| rule.contains(&selector) && !rule.contains("severity: ")),
+        };
+        let rule = rule.unwrap_or_else(|| panic!("no rule for {code}: {selector}"));
+        assert!(rule.contains(&format!("for: {delay}s\n")), "{code}: {rule}");
+        assert!(
+            rule.contains(sent["runbook"].as_str().unwrap()),
+            "{code}: {sent}"
+        );
+        selectors.insert(selector);
+
+        let section = runbooks
+            .split("\n## ")
+            .find(|text| text.lines().next() == Some(alert))
+            .expect(alert);
+        assert!(
+            policy == UNDECLARED || section.contains(&format!("`{code}`")),
+            "{alert} lacks {code}"
+        );
+    }
+    for selector in rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "))
+    {
+        assert!(
+            selector == ">-" || selectors.contains(selector),
+            "no condition fires {selector}"
+        );
+    }
+}
+
+#[test]
+fn advice_fits_the_platform() {
+    let local = ["axolotl down", "axolotl up`", "axolotl restore", "docker"];
+    for (platform, foreign) in [
+        (Platform::Processes, vec!["kubectl", "docker"]),
+        (
+            Platform::Docker,
+            vec!["kubectl", "down --wipe", "restore --dry"],
+        ),
+        (Platform::Kubernetes, local.to_vec()),
+        (
+            Platform::Machines,
+            [&local[..], &["kubectl", "nodes start"]].concat(),
+        ),
+    ] {
+        let advice = notices([Advice::BringBack { platform }, Advice::Restore { platform }]);
+        for Notice { message, .. } in [samples(catalogue(platform)), advice].concat() {
+            assert!(
+                foreign.iter().all(|command| !message.contains(command)),
+                "{platform:?}: {message}"
+            );
+        }
+    }
+    // Every other text is the same everywhere.
+    for sample in tables().into_iter().flat_map(|table| table.samples) {
+        assert!(
+            sample.field("platform").is_some() || !sample.message.contains("axolotl down"),
+            "{sample:?}"
+        );
+    }
+}
