@@ -10,7 +10,7 @@
 //! [`Recovery`](crate::Recovery)); the periodic write, which only makes more restores noticeable. An etcd without a quorum is a time in
 //! which no replica takes a step.
 
-use axolotl_registry_core::failover::{
+use axolotl_registry_core::kernel::failover::{
     Guard, MAX_READ_GAP, Revision, StorePosition, Term, Witness,
 };
 use stateright::{Model, Property};

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_registry_core::failover::Revision;
+use axolotl_registry_core::kernel::failover::Revision;
 use axolotl_service::http_client::{self, ClientIdentity, ServerFault, Trust};
 use reqwest::{StatusCode, redirect};
 use serde::de::DeserializeOwned;

@@ -14,9 +14,9 @@ use axolotl_common::{
     registry_api::{Event, NodeState, NodeStatus, Role, StatusResponse, UpgradePhase},
 };
 use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
-use axolotl_registry_core::{
-    conditions::{QuorumMargin, planned_absences},
-    types::backup::StoredBackup,
+use axolotl_registry_core::features::{
+    backups::types::StoredBackup,
+    health::conditions::{QuorumMargin, planned_absences},
 };
 use axolotl_service::tls::Expiry;
 use prometheus_client::{

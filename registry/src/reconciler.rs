@@ -12,7 +12,7 @@ use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
     Now,
     instance::{Command, Instance},
-    nodes::Node,
+    kernel::nodes::Node,
     plan::Action,
 };
 use axolotl_registry_runtime::retries::Retries;
@@ -305,7 +305,7 @@ impl Reconciler {
     async fn check(&self) -> Result<(), ServiceError> {
         let release = self
             .registry
-            .with_core(|core, _| core.state().upgrades.proven().map(str::to_owned))
+            .with_core(|core, _| core.cluster().upgrades.proven().map(str::to_owned))
             .await?;
         let fault = self.runtime.check(release.as_deref()).await.err();
         let fault = fault.map(|error| error.notice());

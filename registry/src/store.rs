@@ -28,11 +28,11 @@ use axolotl_common::{
     tokens::{Token, TokenId},
 };
 use axolotl_registry_core::{
-    failover::{Witness, fence_lost_writes},
+    features::history::types::KeptData,
     instance::ManagedRecord,
+    kernel::failover::{Witness, fence_lost_writes},
     stored::{StartRecord, Stored, StoredGenesis, Write},
     types::{
-        kept::KeptData,
         node::{Equivocation, NodeRecord},
         rights::ValidatorToken,
         stored::EpochEnd,

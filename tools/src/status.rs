@@ -19,7 +19,7 @@ use axolotl_client::{
 use axolotl_common::registry_api::{
     CheckLevel, NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
 };
-use axolotl_registry_core::conditions::{self, ChainFault, QuorumMargin};
+use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::Sources;
 use clap::Args;
 

@@ -14,19 +14,12 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `owner` | [`Core`]: dispatches each input |
-//! | `handlers` | change the state in response to an input |
-//! | [`conditions`] | what is wrong, for alerts and checks |
-//! | `views` | render the state for the HTTP API |
-//! | `observe` | derive the inputs of the planner and of recoveries |
-//! | [`readiness`] | what an outage would cause |
-//! | [`planner`] | from desired and observed state to actions |
-//! | [`frontier`] | which nodes and sites are old copies |
-//! | [`state`] | holds the parts; queries across them |
-//! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`], `witnesses` | the parts, each with private state |
-//! | `incidents`, `samples`, `waits` | what happened, for people; no decision reads them |
-//! | [`failover`] | the rules by which replicas share a store |
-//! | [`types`] | plain data |
+//! | `inputs`, `operator` | [`Core`]: dispatches each input |
+//! | `views` | assemble `GET /status` |
+//! | `planning` | calls the rules of kernel and features in a fixed order |
+//! | [`cluster`], [`features`] | maintenance, upgrades, scaling, history, backups, incidents, health |
+//! | [`kernel`] | membership, liveness, replacement, recovery and the permits |
+//! | [`types`] | plain data; its writes, events and actions list each feature's `types` |
 //!
 //! # What callers keep
 //! - Effects are performed in order, and a write is durable before any later effect. So nothing is visible
@@ -39,31 +32,16 @@
 //! This is enough to survive a kill at any instruction: each handler emits a write before the effects that
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
-mod backups;
-pub mod conditions;
-pub mod endorsements;
-pub mod failover;
-pub mod fleet;
-pub mod frontier;
-mod handlers;
-mod incidents;
-pub mod membership;
+pub mod cluster;
+pub mod features;
+mod inputs;
+pub mod kernel;
 #[cfg(mutants)]
 pub mod mutants;
-pub mod nodes;
-mod observe;
-mod owner;
-pub mod planner;
-mod progress;
-pub mod readiness;
-pub mod recovery;
-mod samples;
-pub mod state;
+pub(crate) mod operator;
+pub(crate) mod planning;
 pub mod types;
-pub mod upgrade;
 mod views;
-mod waits;
-mod witnesses;
 
 use std::time::Duration;
 
@@ -73,24 +51,24 @@ use axolotl_common::{
 };
 
 pub use self::{
-    backups::BackupWarning,
-    handlers::{
-        healing::ReportAnswer,
-        streams::{ControlStream, Sent},
+    features::{backups::BackupWarning, health::warnings::Warning, history::disks::DiskWarning},
+    inputs::Core,
+    kernel::{
+        handlers::{
+            healing::ReportAnswer,
+            streams::{ControlStream, Sent},
+        },
+        observe::{access::check_access, forming::Forming},
+        settings::{AuthoritySigner, Settings},
     },
-    observe::access::check_access,
-    observe::forming::Forming,
-    owner::Core,
     types::{
         call::{CallError, Signed},
         effect::{Count, Effect, Moment, Outcome},
         instance, occurrence, plan, reason,
         rules::Rules,
-        settings::{AuthoritySigner, Settings},
         stored,
         timings::Timings,
     },
-    views::{disks::DiskWarning, warnings::Warning},
 };
 
 /// Most nodes that the registry keeps on record, superseded ones included.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::NodeId;
-use axolotl_registry_core::membership::disruption::Budget;
+use axolotl_registry_core::kernel::membership::disruption::Budget;
 use axolotl_registry_runtime::RuntimeFault;
 use futures::future::{BoxFuture, FutureExt};
 use tokio::time::Instant;

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_registry::service::{Registry, ServiceError, wall_ms};
-use axolotl_registry_core::membership::disruption::Budget;
+use axolotl_registry_core::kernel::membership::disruption::Budget;
 use axolotl_registry_kubernetes::{BackupFiles, KubernetesRuntime, Lease, Renewal};
 use tokio::time::sleep;
 

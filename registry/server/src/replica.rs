@@ -5,7 +5,7 @@
 //!               ^                                 │
 //!               └── lease lost, or a write fails ─┘
 //! ```
-//! Safety rests on the guards of each write and on the witness ([`axolotl_registry_core::failover`]), never on time. See
+//! Safety rests on the guards of each write and on the witness ([`axolotl_registry_core::kernel::failover`]), never on time. See
 //! docs/decisions/0041-registry-replicas.md.
 
 mod files;

@@ -10,7 +10,7 @@ use axolotl_common::{
     NodeId,
     registry_api::{Event, EventKind, HALTED, HealthCondition, StatusResponse},
 };
-use axolotl_registry_core::{Now, conditions};
+use axolotl_registry_core::{Now, features::health::conditions};
 use serde::{Deserialize, Serialize};
 
 /// A condition that is gone for this long is over. One that returns earlier is the same alert.

@@ -55,7 +55,7 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use axolotl_common::registry_api::Notice;
-    use axolotl_registry_core::conditions::raise;
+    use axolotl_registry_core::features::health::conditions::raise;
 
     use super::*;
 

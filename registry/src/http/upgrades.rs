@@ -1,7 +1,7 @@
 //! Calls of the operator about upgrades.
 
 use axolotl_common::registry_api::{PlanResponse, Problem, UpgradeRequest};
-use axolotl_registry_core::types::upgrade::UpgradeChange;
+use axolotl_registry_core::features::upgrades::types::UpgradeChange;
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Accepted, Api, call::OperatorCall, error::RequestFault};

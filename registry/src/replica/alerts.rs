@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axolotl_common::registry_api::Halt;
-use axolotl_registry_core::conditions::{ChainFault, raise};
+use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
 use tokio::{
     sync::{mpsc, watch},
     time::sleep,

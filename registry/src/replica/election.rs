@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::failover::{Revision, StorePosition};
+use axolotl_registry_core::kernel::failover::{Revision, StorePosition};
 use serde::{Deserialize, Serialize};
 
 use crate::{

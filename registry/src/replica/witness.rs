@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use axolotl_registry_core::failover::{Rollback, StorePosition, Witness};
+use axolotl_registry_core::kernel::failover::{Rollback, StorePosition, Witness};
 
 use crate::{
     authority::{SecretError, replace},

@@ -1,6 +1,6 @@
 //! What runtimes of several machines know: the instances on record, and who holds the lease.
 
-use axolotl_registry_core::{fleet::lifecycle::Managed, instance::Found};
+use axolotl_registry_core::{instance::Found, kernel::fleet::lifecycle::Managed};
 
 use super::{Registry, ServiceError};
 

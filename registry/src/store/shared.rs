@@ -14,7 +14,7 @@ mod writer;
 
 use std::collections::BTreeMap;
 
-use axolotl_registry_core::failover::{Revision, StorePosition};
+use axolotl_registry_core::kernel::failover::{Revision, StorePosition};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 

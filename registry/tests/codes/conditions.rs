@@ -10,7 +10,7 @@ use axolotl_registry::{
     },
     metrics::Metrics,
 };
-use axolotl_registry_core::conditions::{UNDECLARED, catalogue, evaluate};
+use axolotl_registry_core::features::health::conditions::{UNDECLARED, catalogue, evaluate};
 use serde_json::{Value, json};
 
 use super::*;

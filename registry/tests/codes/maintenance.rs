@@ -1,7 +1,7 @@
 //! Samples of what a maintenance says.
 
 use axolotl_common::Zone;
-use axolotl_registry_core::types::maintenance::{
+use axolotl_registry_core::features::maintenance::types::{
     MaintenanceEvent, MaintenanceRefusal, MaintenanceWait,
 };
 

@@ -21,23 +21,24 @@ use axolotl_common::{
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
     BackupWarning, DiskWarning, Forming, ReportAnswer, Warning,
-    conditions::ChainFault,
+    features::{
+        health::{conditions::ChainFault, readiness::Risk},
+        history::types::{DataStep, KeptFor},
+        scaling::types::{LoadTarget, ObserverEvent},
+        upgrades::types::{Hold, Setback, UpgradeEvent},
+    },
     instance::Crash,
+    kernel::recovery::{Advice, Lack, Objection, Summary},
     occurrence::Occurrence,
     plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
-    readiness::Risk,
     reason::{Fence, Reason, Removal, Stop},
-    recovery::{Advice, Lack, Objection, Summary},
     types::{
         disks::DiskEvent,
-        kept::{DataStep, KeptFor},
         milestone::{Arithmetic, Milestone, Opening, Staging},
         node::Leaving,
-        observers::{LoadTarget, ObserverEvent},
         platform::Platform,
         policy::Declaration,
         refusal::{FieldFault, Refusal, Refused, Welcome},
-        upgrade::{Hold, Setback, UpgradeEvent},
     },
 };
 use strum::VariantNames;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::{planner::permits::Brake, types::remedy::Remedy};
+use axolotl_registry_core::{kernel::planner::permits::Brake, types::remedy::Remedy};
 
 use super::*;
 

@@ -12,6 +12,7 @@ mod language;
 mod links;
 mod locks;
 mod reasons;
+mod registry_core;
 mod source;
 mod units;
 
@@ -421,35 +422,6 @@ fn modules_of_the_node_look_in_one_direction() {
         }
     }
     report("a module that looks the wrong way", &faults);
-}
-
-#[test]
-fn layers_of_the_registry_core_import_downwards() {
-    let layers = [
-        "types",
-        "nodes",
-        "recovery",
-        "membership",
-        "fleet",
-        "upgrade",
-        "backups",
-        "failover",
-        "waits",
-        "samples",
-        "incidents",
-        "progress",
-        "witnesses",
-        "state",
-        "frontier",
-        "planner",
-        "readiness",
-        "observe",
-        "views",
-        "conditions",
-        "handlers",
-        "owner",
-    ];
-    check_layers("registry/core/src/", &layers);
 }
 
 #[test]

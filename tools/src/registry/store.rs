@@ -19,7 +19,7 @@ use axolotl_registry::{
         transfer::transfer,
     },
 };
-use axolotl_registry_core::{failover::Witness, stored::Write};
+use axolotl_registry_core::{kernel::failover::Witness, stored::Write};
 use axolotl_registry_server::{
     adopt::{appointment_path, read_appointment},
     app::create_data_dir,

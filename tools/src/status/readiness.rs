@@ -5,7 +5,7 @@ use axolotl_common::{
     NodeId, Zone,
     registry_api::{CheckLevel, Notice, StatusResponse, ZoneLoss},
 };
-use axolotl_registry_core::conditions::{self, ChainFault, raise};
+use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
 
 use super::GatewayStatus;
 

@@ -11,7 +11,7 @@ use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
 };
-use axolotl_registry_core::conditions::has_target_nodes;
+use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use tokio::time::{sleep, timeout};
 
 use super::{

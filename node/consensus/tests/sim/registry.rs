@@ -14,9 +14,9 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     ControlStream, Core, Rules, Sent, Settings, Timings,
+    features::scaling::types::{LoadTarget, ObserverRules},
     plan::Action,
     stored::{Stored, StoredGenesis},
-    types::observers::{LoadTarget, ObserverRules},
 };
 
 use super::{

@@ -17,16 +17,16 @@ use super::{
     admin_call::AdminCall,
     disks::DiskEvent,
     instance::Crash,
-    kept::DataStep,
-    maintenance::MaintenanceEvent,
     milestone::Milestone,
     node::Leaving,
-    observers::ObserverEvent,
     plan::{Need, SeatChange, Waiting},
     reason::{Reason, Removal, Stop},
     refusal::Welcome,
     text::names,
-    upgrade::UpgradeEvent,
+};
+use crate::features::{
+    history::types::DataStep, maintenance::types::MaintenanceEvent, scaling::types::ObserverEvent,
+    upgrades::types::UpgradeEvent,
 };
 
 /// An occurrence or a decision.

@@ -12,12 +12,12 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
+    policy::{Declaration, Policy},
     reason::{Fence, Reason, Removal},
-    upgrade::{Hold, UpgradeStep},
 };
 use crate::{
     Now,
-    types::{policy::Declaration, policy::Policy},
+    features::upgrades::types::{Hold, UpgradeStep},
 };
 
 /// Why a node is added.
@@ -618,6 +618,13 @@ impl Plan {
     pub fn alerts(&self) -> impl Iterator<Item = Notice> + '_ {
         let alerts = self.waiting.iter().filter(|waiting| waiting.is_alert());
         alerts.map(Notice::from)
+    }
+
+    /// Whether it changes the validators.
+    pub(crate) fn proposes(&self) -> bool {
+        self.actions
+            .iter()
+            .any(|action| matches!(action, Action::Propose { .. }))
     }
 
     /// Plans again at this time at the latest.

@@ -70,7 +70,7 @@ impl Policy {
     }
 }
 
-/// An entry of the [catalogue](crate::conditions).
+/// An entry of the [catalogue](crate::features::health::conditions).
 #[derive(Clone, Debug)]
 pub struct Declaration {
     /// The code, with the data and text that the reference shows.

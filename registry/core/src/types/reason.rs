@@ -11,9 +11,10 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::{
     instance::{Crash, End},
+    platform::Platform,
+    policy::{Declaration, Policy},
     text::names,
 };
-use crate::types::{platform::Platform, policy::Declaration, policy::Policy};
 
 /// How a node was stopped on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

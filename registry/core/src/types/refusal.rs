@@ -9,11 +9,8 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::{
-    maintenance::MaintenanceRefusal, owner_refusal::OwnerRefusal, reason::Fence,
-    rights::MAX_TOKENS, text::names,
-};
-use crate::MAX_NODES_KNOWN;
+use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::names};
+use crate::{MAX_NODES_KNOWN, features::maintenance::types::MaintenanceRefusal};
 
 /// Why a node's call is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
@@ -224,7 +221,7 @@ pub enum Refusal {
         /// Label of the node.
         node: NodeId,
         /// What needs it.
-        why: crate::types::kept::KeptFor,
+        why: crate::features::history::types::KeptFor,
     },
     /// Another process with this key lives.
     #[error(

@@ -2,11 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use axolotl_common::FaultModel;
-use axolotl_common::{PublicKey, Zone};
+use axolotl_common::{FaultModel, PublicKey, Zone};
 
-use super::{backup::BackupRules, observers::ObserverRules, timings::Timings};
-use crate::{Now, types::platform::Platform};
+use super::{platform::Platform, timings::Timings};
+use crate::{
+    Now,
+    features::{backups::types::BackupRules, scaling::types::ObserverRules},
+};
 
 /// A report is recent when it is no older than the heartbeat interval and this slack.
 const SILENCE_SLACK: Duration = Duration::from_secs(2);

@@ -15,16 +15,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    backup::NewestBackups,
     instance::ManagedRecord,
-    kept::KeptData,
     ledger::{Ledger, Memory},
-    maintenance::Reservation,
     node::{Equivocation, NodeRecord, Swap},
     rights::ValidatorToken,
-    upgrade::Upgrade,
 };
-use crate::{endorsements::Endorsements, mutant};
+use crate::{
+    features::{
+        backups::types::NewestBackups, history::types::KeptData, maintenance::types::Reservation,
+        upgrades::types::Upgrade,
+    },
+    kernel::endorsements::Endorsements,
+    mutant,
+};
 
 /// The genesis: document and the signed record of epoch 0, written together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use axolotl_common::{
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
 
-use crate::{membership::chain::Chain, state::State};
+use crate::kernel::{membership::chain::Chain, state::State};
 
 /// Returns the parameters as they stand for the block above `head`.
 pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus {

@@ -7,16 +7,18 @@ use axolotl_common::{
     registry_api::{Heartbeat, NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
 };
 
-use super::warnings::Warning;
 use crate::{
     Now,
-    membership::{
-        chain::Chain,
-        proposals::{Fate, Proposal},
+    features::health::warnings::Warning,
+    kernel::{
+        membership::{
+            chain::Chain,
+            proposals::{Fate, Proposal},
+        },
+        nodes::Node,
+        observe::{proposals, snapshot},
+        state::State,
     },
-    nodes::Node,
-    observe::{proposals, snapshot},
-    state::State,
 };
 
 /// Proposals in a status: the open one, and the end of those just before it. The chain has the history.
@@ -49,7 +51,7 @@ fn followers(state: &State, now: Now) -> impl Iterator<Item = (&Node, &Heartbeat
 }
 
 /// Returns those of them that lack the epoch in force or the open proposal, or hold a withdrawn one.
-pub(super) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
+pub(crate) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };

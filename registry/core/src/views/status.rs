@@ -11,21 +11,30 @@ use axolotl_common::{
     },
 };
 
-use super::{discovery::first_address, params::params, proposals};
+use super::{params::params, proposals};
 use crate::{
     Now,
-    fleet::lifecycle::Managed,
-    frontier,
-    nodes::{Node, disk::DAY, liveness::Verdict},
-    observe::{expiry, forming, load, owners, spares},
-    state::State,
+    cluster::Cluster,
+    features::{
+        history::expiry,
+        scaling::{load, spare_reports},
+    },
+    kernel::{
+        discovery::first_address,
+        fleet::lifecycle::Managed,
+        frontier,
+        nodes::{Node, disk::DAY, liveness::Verdict},
+        observe::{forming, owners},
+        state::State,
+    },
     types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
 };
 
 /// Returns the last upgrade as `/status` shows it.
-pub(crate) fn upgrade_shown(state: &State) -> Option<UpgradeStatus> {
-    let upgrade = state.upgrades.last()?;
-    let wanted = state
+pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
+    let upgrade = cluster.upgrades.last()?;
+    let wanted = cluster
+        .kernel
         .fleet
         .managed()
         .values()
@@ -239,102 +248,112 @@ fn is_history(state: &State, node: &Node) -> bool {
 }
 
 /// `GET /status`.
-pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusResponse {
+pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusResponse {
     let mut nodes = BTreeMap::new();
-    let verdicts = state.verdicts(now);
-    let observers = load::observers_shown(state, &verdicts, now);
-    let proposals = proposals::shown(state, now);
+    let verdicts = cluster.kernel.verdicts(now);
+    let observers = load::observers_shown(cluster, &verdicts, now);
+    let proposals = proposals::shown(&cluster.kernel, now);
     let mut warnings = overview.warnings;
     warnings.extend(
-        proposals::warning(state, &proposals)
+        proposals::warning(&cluster.kernel, &proposals)
             .as_ref()
             .map(Notice::from),
     );
-    let owners = owners::shown(state, &verdicts, now);
+    let owners = owners::shown(&cluster.kernel, &verdicts, now);
     let spares = SpareStatus {
-        target: state.rules.spare_nodes,
-        ready: spares::count(state, &verdicts, now).0,
+        target: cluster.kernel.rules.spare_nodes,
+        ready: spare_reports::count(&cluster.kernel, &verdicts, now).0,
     };
     for (label, verdict) in verdicts {
         let status = match (
-            state.nodes.all().get(&label),
-            state.fleet.managed().get(&label),
+            cluster.kernel.nodes.all().get(&label),
+            cluster.kernel.fleet.managed().get(&label),
         ) {
-            (Some(node), _) if is_history(state, node) => continue,
-            (Some(node), _) => node_status(state, node, verdict, now),
-            (None, Some(managed)) => unregistered_status(state, managed, verdict),
+            (Some(node), _) if is_history(&cluster.kernel, node) => continue,
+            (Some(node), _) => node_status(&cluster.kernel, node, verdict, now),
+            (None, Some(managed)) => unregistered_status(&cluster.kernel, managed, verdict),
             (None, None) => continue,
         };
         nodes.insert(label, status);
     }
-    note_unreached(state, &mut nodes);
+    note_unreached(&cluster.kernel, &mut nodes);
     let present =
         |node: &&NodeStatus| !matches!(node.state, NodeState::Stopped | NodeState::Failed);
-    let healthy_voters = healthy_voters(state, &nodes);
-    let validators = state.membership.chain().map(|chain| &chain.validators);
+    let healthy_voters = healthy_voters(&cluster.kernel, &nodes);
+    let validators = cluster
+        .kernel
+        .membership
+        .chain()
+        .map(|chain| &chain.validators);
     let quorum = validators.map_or_else(
-        || axolotl_common::QuorumRule::default().quorum(state.genesis_size()),
+        || axolotl_common::QuorumRule::default().quorum(cluster.kernel.genesis_size()),
         |set| set.quorum(),
     );
     StatusResponse {
         total_nodes: nodes.values().filter(present).count(),
         healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
-        min_nodes: state.rules.min_nodes,
-        max_nodes: state.rules.max_nodes,
-        target_nodes: state.membership.target(),
+        min_nodes: cluster.kernel.rules.min_nodes,
+        max_nodes: cluster.kernel.rules.max_nodes,
+        target_nodes: cluster.kernel.membership.target(),
         consensus_possible: validators.is_some()
             && healthy_voters >= quorum
-            && !state.progress.is_halted(),
-        scale_threshold: state.rules.min_nodes / 2 + 1,
+            && !cluster.kernel.progress.is_halted(),
+        scale_threshold: cluster.kernel.rules.min_nodes / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
-        forks: state.membership.chain().map(|chain| {
-            let next = state.head(now).next();
+        forks: cluster.kernel.membership.chain().map(|chain| {
+            let next = cluster.kernel.head(now).next();
             chain
                 .forks
                 .seen_from(next, Fork::of_genesis(&chain.document))
         }),
-        params: (state.membership.chain())
-            .map(|chain| Box::new(params(state, chain, state.head(now)))),
-        origin: state.membership.origin(),
+        params: (cluster.kernel.membership.chain())
+            .map(|chain| Box::new(params(&cluster.kernel, chain, cluster.kernel.head(now)))),
+        origin: cluster.kernel.membership.origin(),
         height: nodes
             .values()
             .map(|node| node.height)
-            .fold(state.membership.origin().height(), Ord::max),
-        leader: state.conduct.leader().cloned(),
+            .fold(cluster.kernel.membership.origin().height(), Ord::max),
+        leader: cluster.kernel.conduct.leader().cloned(),
         recovery: overview.recovery,
-        registration: if state.rules.open_registration {
+        registration: if cluster.kernel.rules.open_registration {
             "open".to_owned()
         } else {
             "token".to_owned()
         },
-        genesis_hash: state.membership.chain().map(|chain| chain.document.hash()),
-        chain_id: state
+        genesis_hash: cluster
+            .kernel
+            .membership
+            .chain()
+            .map(|chain| chain.document.hash()),
+        chain_id: cluster
+            .kernel
             .membership
             .chain()
             .map(|chain| chain.document.chain().id.0),
         authority: overview.authority,
-        forming: forming::awaited(state).as_ref().map(Notice::from),
+        forming: forming::awaited(&cluster.kernel).as_ref().map(Notice::from),
         conditions: None,
         warnings,
         plan: overview.plan,
         decisions: overview.decisions,
-        kept_data: expiry::kept_shown(state, now),
+        kept_data: expiry::kept_shown(cluster, now),
         observers,
         spares,
         readiness: overview.readiness,
         zones: overview.zones,
         owners,
         proposals,
-        fault_model: state
+        fault_model: cluster
+            .kernel
             .membership
             .ownership()
             .and_then(|owned| owned.fault_model()),
-        upgrade: upgrade_shown(state),
+        upgrade: upgrade_shown(cluster),
         maintenance: overview.maintenance,
         replicas: overview.replicas,
-        backup: state.backups.shown(),
-        archive: state.archive_lag.shown(now),
+        backup: cluster.backups.shown(),
+        archive: cluster.archive_lag.shown(now),
         nodes,
     }
 }
@@ -389,7 +408,7 @@ fn instance_info(managed: &Managed) -> Option<axolotl_common::registry_api::Runt
 
 /// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
 /// certificate shows in the address that it registered.
-pub(super) fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
+pub(crate) fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
     let instance = managed.record.instance.as_ref()?;
     let url = instance.public_rpc_url.as_deref()?;
     let place = url.strip_prefix("http://");

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use axolotl_registry_core::types::backup::BackupRules;
+use axolotl_registry_core::features::backups::types::BackupRules;
 use axolotl_service::{backup_url::BackupUrl, user_file};
 use axolotl_settings::{
     Faults, Role, Sources,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use axolotl_registry::http::BackupConfig;
-use axolotl_registry_core::types::backup::BackupRules;
+use axolotl_registry_core::features::backups::types::BackupRules;
 use axolotl_service::{password, user_file};
 use axolotl_settings::{
     Faults, Sources,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::types::observers::{LoadTarget, MAX_OBSERVERS, ObserverRules};
+use axolotl_registry_core::features::scaling::types::{LoadTarget, MAX_OBSERVERS, ObserverRules};
 use axolotl_settings::{Faults, value};
 use clap::Args;
 

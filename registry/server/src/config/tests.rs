@@ -1,6 +1,6 @@
 //! The settings: defaults, faults, order.
 
-use axolotl_registry_core::types::observers::LoadTarget;
+use axolotl_registry_core::features::scaling::types::LoadTarget;
 
 use super::*;
 

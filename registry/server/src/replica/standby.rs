@@ -17,7 +17,7 @@ use axolotl_registry::{
     service::wall_ms,
     store::{Store, StoreError, shared::SharedTables},
 };
-use axolotl_registry_core::failover::{Revision, Witness};
+use axolotl_registry_core::kernel::failover::{Revision, Witness};
 use axolotl_service::{
     control_socket,
     http_client::{self, Trust, is_loopback},

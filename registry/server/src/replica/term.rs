@@ -16,7 +16,7 @@ use axolotl_registry::{
     },
 };
 use axolotl_registry_core::{
-    failover::{Revision, WRITE_INTERVAL},
+    kernel::failover::{Revision, WRITE_INTERVAL},
     types::replicas::{ControlPlane, MemberHealth, StoreMember},
 };
 use tokio::{

@@ -2,7 +2,7 @@
 
 use std::{sync::mpsc, time::Duration};
 
-use axolotl_registry_core::failover::{Guard, Revision, StorePosition, Term};
+use axolotl_registry_core::kernel::failover::{Guard, Revision, StorePosition, Term};
 use tokio::{runtime::Handle, time::sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -6,9 +6,7 @@ use axolotl_common::{
     votes::{SignedVote, Vote},
 };
 use axolotl_registry_core::{
-    instance::Origin,
-    stored::StoredTarget,
-    types::{kept::Release, node::Swap},
+    features::history::types::Release, instance::Origin, stored::StoredTarget, types::node::Swap,
 };
 
 use super::*;

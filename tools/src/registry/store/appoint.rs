@@ -20,7 +20,7 @@ use axolotl_registry::{
         rotation::{Installed, rotate},
     },
 };
-use axolotl_registry_core::failover::Witness;
+use axolotl_registry_core::kernel::failover::Witness;
 use axolotl_registry_server::adopt::{appointment_path, read_appointment};
 use axolotl_service::password;
 use clap::Args;

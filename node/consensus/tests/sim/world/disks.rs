@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::Height;
 use axolotl_consensus::{Amnesia, LogEntry, LogRecord};
-use axolotl_registry_core::{failover::fence_lost_writes, stored::Write};
+use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::Write};
 use rand::Rng;
 
 use super::{Node, World};

@@ -44,7 +44,12 @@ impl World {
             return Ok(());
         };
         let state = process.core.state();
-        let turn = state.upgrades.last().and_then(|u| u.turn.as_ref());
+        let turn = process
+            .core
+            .cluster()
+            .upgrades
+            .last()
+            .and_then(|u| u.turn.as_ref());
         let Some(chain) = state
             .membership
             .chain()
@@ -91,11 +96,12 @@ impl World {
     pub(super) fn check_calm(&self, which: Reply, record: &EpochRecord) -> Result<(), Violation> {
         let process = self.registries[which.slot].as_ref();
         let state = process.map(|process| process.core.state());
-        let Some((state, chain)) = state.and_then(|state| Some((state, state.membership.chain()?)))
-        else {
+        let Some(chain) = state.and_then(|state| state.membership.chain()) else {
             return Ok(());
         };
-        let turn = state.upgrades.last().and_then(|u| u.turn.as_ref());
+        let turn = process
+            .and_then(|process| process.core.cluster().upgrades.last())
+            .and_then(|u| u.turn.as_ref());
         match turn.filter(|_| record.members.len() > chain.validators.len()) {
             Some(node) => {
                 let what = format!("epoch {} grows during the turn of {node}", record.number);

@@ -10,12 +10,13 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     Core,
+    features::upgrades::types::Upgrade,
     instance::{
         Capabilities, Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec,
     },
     plan::Action,
     reason::Stop,
-    types::{node::Leaving, upgrade::Upgrade},
+    types::node::Leaving,
 };
 use rand::Rng;
 
@@ -610,7 +611,7 @@ impl World {
         // Where every validator is needed, an upgrade waits for the operator.
         let set = &chain.validators;
         let goes_on = |upgrade: &Upgrade| upgrade.phase.is_active() && set.len() > set.quorum();
-        if state.upgrades.last().is_some_and(goes_on) {
+        if process.core.cluster().upgrades.last().is_some_and(goes_on) {
             return false;
         }
         let members: Vec<usize> = chain.validators.members().iter().map(number_of).collect();
@@ -622,8 +623,8 @@ impl World {
                 .all(|node| self.machine.vanished.get(node) != Some(&true))
             && members.len() == state.membership.target()
             && members.iter().all(votes)
-            && state.maintenance.reservation().is_none()
-            && self.has_observers(state)
+            && process.core.cluster().maintenance.reservation().is_none()
+            && self.has_observers(process.core.cluster())
             && self.has_spares(&members)
             && self.has_full_copies(members.len())
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axolotl_common::registry_api::ZoneLoss;
-use axolotl_registry_core::readiness::Outage;
+use axolotl_registry_core::features::health::readiness::Outage;
 
 use super::{World, fleet::label};
 use crate::sim::{invariants::Violation, losses::Expect};

@@ -7,7 +7,7 @@ use axolotl_common::{
     registry_api::{ArchiveEnd, ArchiveProgress},
 };
 use axolotl_consensus::{Input, LogEntry, Witnesses};
-use axolotl_registry_core::frontier::{holds, proofs_for};
+use axolotl_registry_core::kernel::frontier::{holds, proofs_for};
 
 use super::World;
 use crate::sim::{

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
+    features::history::types::KeptStep,
     instance::{Command, Instance, ManagedRecord, Origin},
     stored::Write,
-    types::kept::KeptStep,
 };
 
 use super::{Event, World, fleet::number};

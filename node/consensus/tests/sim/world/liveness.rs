@@ -270,7 +270,7 @@ impl World {
             .unwrap_or_default();
         let upgrade = self
             .process(which)
-            .and_then(|process| process.core.state().upgrades.last().cloned());
+            .and_then(|process| process.core.cluster().upgrades.last().cloned());
         let failed = upgrade
             .and_then(|upgrade| upgrade.fault.and(upgrade.turn))
             .filter(|node| self.lasting.is_hung(number(node)));

@@ -1,7 +1,7 @@
 //! Clients that read, and the observers that answer them.
 
 use axolotl_common::registry_api::{ReadLoad, Resources, Role};
-use axolotl_registry_core::{instance::SpawnSpec, state::State};
+use axolotl_registry_core::{cluster::Cluster, instance::SpawnSpec};
 
 use super::{World, fleet::number};
 
@@ -59,10 +59,11 @@ impl World {
     }
 
     /// Returns whether as many observers run as the registry wants.
-    pub(super) fn has_observers(&self, state: &State) -> bool {
+    pub(super) fn has_observers(&self, cluster: &Cluster) -> bool {
+        let state = &cluster.kernel;
         let hosted = |node: &&usize| self.machine.hosted.contains_key(*node);
         let observers = self.machine.observers.iter().filter(hosted);
         let run = observers.filter(|node| self.nodes[**node].running.is_some());
-        run.count() == state.scaling.wanted(&state.rules.observers)
+        run.count() == cluster.scaling.wanted(&state.rules.observers)
     }
 }

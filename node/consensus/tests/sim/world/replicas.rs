@@ -1,4 +1,4 @@
-//! Three replicas of the registry and their etcd: the shell around the rules of `axolotl_registry_core::failover`.
+//! Three replicas of the registry and their etcd: the shell around the rules of `axolotl_registry_core::kernel::failover`.
 //!
 //! The active replica's process is in the first slot, and the first store holds the tables in etcd. A paused process is in no slot. It
 //! wakes in the second one, with its own view of the tables as the second store, and finishes what it was doing.
@@ -8,8 +8,8 @@ use std::time::Duration;
 use axolotl_common::recovery::Ballot;
 use axolotl_registry_core::{
     Effect, Now,
-    failover::{Guard, Revision, StorePosition, Term, WRITE_INTERVAL, Witness},
     instance::Command,
+    kernel::failover::{Guard, Revision, StorePosition, Term, WRITE_INTERVAL, Witness},
     types::ledger::Provenance,
 };
 use rand::Rng;

@@ -175,7 +175,12 @@ impl World {
         }
         if let Some(process) = &self.registries[0] {
             let state = process.core.state();
-            let upgrade = state.upgrades.last().map(|upgrade| upgrade.phase);
+            let upgrade = process
+                .core
+                .cluster()
+                .upgrades
+                .last()
+                .map(|upgrade| upgrade.phase);
             if upgrade.is_some_and(|phase| phase != UpgradePhase::Completed) {
                 self.broken("idle", format!("the upgrade is {upgrade:?}"))?;
             }

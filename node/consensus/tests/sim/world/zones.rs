@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use axolotl_common::Zone;
 use axolotl_registry_core::{
+    features::health::readiness::Outage,
     instance::{Machine, SpawnSpec},
-    readiness::Outage,
 };
 
 use super::World;

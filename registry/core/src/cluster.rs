@@ -1,0 +1,83 @@
+//! The whole state of the registry: the kernel's, and each feature's.
+
+use std::mem::take;
+
+use axolotl_common::genesis::GenesisError;
+
+use crate::{
+    features::{
+        backups::{Backups, lag::ArchiveLag},
+        history::retention::Retention,
+        maintenance::Maintenance,
+        scaling::{autoscaler::Scaling, stalls::Spares},
+        upgrades::Upgrades,
+    },
+    kernel::{claims::Claims, state::State},
+    types::{rules::Rules, stored::Stored},
+};
+
+/// See the [module](self).
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// Membership, nodes and their instances.
+    pub kernel: State,
+    /// The zone under maintenance.
+    pub maintenance: Maintenance,
+    /// The last upgrade.
+    pub upgrades: Upgrades,
+    /// The desired number of observers.
+    pub scaling: Scaling,
+    pub(crate) spares: Spares,
+    pub(crate) retention: Retention,
+    pub(crate) backups: Backups,
+    pub(crate) archive_lag: ArchiveLag,
+}
+
+impl Cluster {
+    /// Returns the state that a store holds.
+    pub(crate) fn restored(
+        mut stored: Stored,
+        rules: &Rules,
+        wall_ms: u64,
+    ) -> Result<Self, GenesisError> {
+        let observers = stored
+            .managed
+            .values()
+            .filter(|record| record.observer)
+            .count();
+        let mut cluster = Self {
+            maintenance: Maintenance::restored(stored.maintenance.take()),
+            upgrades: Upgrades::restored(stored.upgrade.take()),
+            scaling: Scaling::restored(stored.observers, observers, &rules.observers),
+            spares: Spares::default(),
+            retention: Retention::restored(
+                take(&mut stored.kept).into_values(),
+                rules.keep_replaced,
+                wall_ms,
+            ),
+            backups: Backups::restored(take(&mut stored.backup)),
+            archive_lag: ArchiveLag::default(),
+            kernel: State::restored(stored, rules, wall_ms)?,
+        };
+        cluster.publish_claims();
+        Ok(cluster)
+    }
+
+    /// Hands the features' claims to the kernel. It must follow each change of a feature, or the kernel would act on old claims.
+    pub(crate) fn publish_claims(&mut self) {
+        self.kernel.claims = Claims {
+            cordon: self.maintenance.claim(),
+            restarting: self
+                .upgrades
+                .last()
+                .and_then(|upgrade| upgrade.turn.clone()),
+            excused: self.upgrades.excused(),
+            spares: self.spares.kept().to_vec(),
+            stalled: self.spares.stalled().cloned().collect(),
+            removed: self.retention.all().keys().cloned().collect(),
+        };
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,651 @@
+mod living;
+mod origin;
+
+use std::time::Duration;
+
+use axolotl_common::{
+    Epoch, Height, KeyPair, Member, NodeId, ProcessId, Versions, VolumeId,
+    genesis::{AxolotlGenesis, GenesisDocument, Timing, dev_genesis},
+    membership::MAX_MEMBERS,
+    registry_api::{
+        Heartbeat, NodeState, ProposalFaultReport, RegisterRequest, Role, RuntimeInfo, VoteReport,
+    },
+};
+
+use super::Cluster;
+use crate::{
+    Now,
+    kernel::{
+        fleet::backoff::Urgency,
+        handlers::{
+            heartbeats, misconduct,
+            registration::{self, Caller},
+        },
+        observe::*,
+    },
+    planning,
+    types::{
+        effect::{Moment, Output},
+        instance::{Exit, Instance, ManagedRecord, Origin},
+        node::NodeRecord,
+        reason::Removal,
+        refusal::Refusal,
+        rights::{Grant, Standing},
+        rules::Rules,
+        stored::Stored,
+    },
+    views::status,
+};
+
+pub(crate) const AT: Now = Duration::from_secs(100);
+
+pub(crate) fn output() -> Output {
+    Output::new(
+        Moment {
+            now: Now::ZERO,
+            wall_ms: 0,
+        },
+        1,
+    )
+}
+
+/// Puts a running instance on record.
+pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
+    let node = NodeId::numbered(number);
+    state.kernel.fleet.put(
+        vec![ManagedRecord::new(number, Origin::Registry)],
+        &mut output(),
+    );
+    let instance = Instance {
+        node: node.clone(),
+        generation: 1,
+        info: RuntimeInfo::Process { pid: 1 },
+        token: String::new(),
+        public_rpc_url: None,
+        machine: None,
+    };
+    state.kernel.fleet.spawned(instance, &mut output());
+    node
+}
+
+pub(crate) fn key(i: u8) -> KeyPair {
+    KeyPair::from_seed(&[i; 32])
+}
+
+pub(crate) fn member(i: u8) -> Member {
+    Member {
+        node_id: NodeId::numbered(i.into()),
+        public_key: key(i).public(),
+        volume_id: VolumeId([i; 16]),
+    }
+}
+
+/// `n` validators and a learner with the number after theirs.
+pub(crate) fn state(n: u8) -> Cluster {
+    state_timed(n, &Timing::default())
+}
+
+fn state_timed(n: u8, timing: &Timing) -> Cluster {
+    state_at(0, n, timing)
+}
+
+fn state_at(origin: u64, n: u8, timing: &Timing) -> Cluster {
+    let validators: Vec<Member> = (1..=n).map(member).collect();
+    let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
+        "validators": validators, "authorityKey": key(99).public(), "timing": timing,
+    }))
+    .unwrap();
+    let mut genesis = dev_genesis(&axolotl, 1);
+    genesis["number"] = origin.into();
+    let document = GenesisDocument::from_value(genesis).unwrap();
+    let record = document.epoch().sign(&document.chain(), &key(99));
+    let mut state =
+        Cluster::restored(Stored::default(), &Rules::for_validators(n.into()), 0).unwrap();
+    state
+        .kernel
+        .membership
+        .form(document, record, &mut output());
+    for i in 1..=n + 1 {
+        state
+            .kernel
+            .nodes
+            .apply_record(NodeRecord::of_member(&member(i), i.into()), None);
+    }
+    state
+}
+
+pub(crate) fn beat(state: &mut Cluster, now: Now, i: u8, height: u64) {
+    beat_reaching(state, now, i, height, &[]);
+}
+
+fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8]) {
+    let beat = Heartbeat {
+        node_id: NodeId::numbered(i.into()),
+        incarnation: 0,
+        seq: now.as_millis() as u64,
+        height: Height(height),
+        oldest: state.kernel.membership.origin().first_block(),
+        epoch: Epoch(0),
+        record: None,
+        leader: None,
+        tx_pool_size: 0,
+        tx_pool_queued: 0,
+        base_fee: None,
+        certificate: None,
+        timestamp: None,
+        damage: None,
+        past_halt: None,
+        epoch_ends: Vec::new(),
+        tls_expiry: None,
+        proposal: None,
+        pool_epoch: None,
+        state: None,
+        data_lost: false,
+        archive: false,
+        params: None,
+        history: None,
+        peers: 0,
+        reachable: others.iter().map(|other| key(*other).public()).collect(),
+        syncing: false,
+        catching_up: None,
+        resources: None,
+        last_commit_age_ms: None,
+        commits: None,
+        voting: true,
+        unfit: None,
+        sealed: None,
+        votes: Vec::new(),
+        proposal_faults: Vec::new(),
+        evidence: Vec::new(),
+    };
+    heartbeats::heartbeat(&mut state.kernel, now, 0, &key(i).public(), beat).unwrap();
+}
+
+#[test]
+fn the_head_is_what_more_validators_say_than_may_lie() {
+    const LIE: u64 = 1 << 60;
+    let table: [(u8, &[u64], u64); 11] = [
+        (1, &[7], 7),
+        (2, &[7, 9], 9),
+        (3, &[7, 9, 8], 9),
+        (4, &[7, 9, 8, LIE], 9),
+        (4, &[7, 9, 8, 0], 8),
+        (7, &[9, 8, 7, 6, 5, LIE, LIE], 9),
+        // The others are silent.
+        (3, &[7], 7),
+        (4, &[7], 7),
+        (4, &[7, LIE], 7),
+        (7, &[8, LIE], 8),
+        (4, &[], 0),
+    ];
+    for (n, heights, head) in table {
+        let mut state = state(n);
+        for (i, height) in (1..).zip(heights) {
+            beat(&mut state, AT, i, *height);
+        }
+        // A learner's report does not count.
+        beat(&mut state, AT, n + 1, LIE);
+        assert_eq!(state.kernel.head(AT), Height(head), "n = {n}: {heights:?}");
+        assert_eq!(
+            state.kernel.head(AT * 2),
+            Height(0),
+            "nobody lives any more"
+        );
+    }
+}
+
+#[test]
+fn a_liar_does_not_keep_a_learner_from_being_level() {
+    let mut state = state(4);
+    for (i, height) in [(1, 100), (2, 101), (3, 101), (4, 1 << 60)] {
+        beat(&mut state, AT, i, height);
+    }
+    let level = |state: &Cluster| {
+        state.kernel.nodes.all()[&NodeId::numbered(5)]
+            .live
+            .caught_up_since
+            .is_some()
+    };
+    beat(&mut state, AT, 5, 95);
+    assert!(!level(&state));
+    beat(&mut state, AT + Duration::from_secs(1), 5, 96);
+    assert!(level(&state));
+}
+
+#[test]
+fn news_of_a_validator_is_its_own_report_or_that_of_peers_and_grows_old() {
+    let mut state = state(4);
+    let at = |seconds| AT + Duration::from_secs(seconds);
+    for i in 1..=4 {
+        beat(&mut state, at(0), i, 1);
+    }
+    beat_reaching(&mut state, at(5), 1, 1, &[3]);
+    // A heartbeat comes every 5 s, and may be 2 s late.
+    let table = [
+        (6, [true, true, true, true]),
+        (8, [true, false, true, false]),
+        (13, [false, false, false, false]),
+    ];
+    for (seconds, expected) in table {
+        let observed = snapshot::observe(&state.kernel, at(seconds), None);
+        let lately: Vec<bool> = observed.seats.iter().map(|seat| seat.lately).collect();
+        assert_eq!(lately, expected, "after {seconds} s");
+        assert_eq!(observed.voting(), 4, "none has failed after {seconds} s");
+    }
+}
+
+#[test]
+fn a_validator_that_keeps_registering_is_waited_for_until_it_falls_silent() {
+    use crate::kernel::planner::observed::Condition;
+
+    let mut state = state(4);
+    let at = |seconds: u64| AT + Duration::from_secs(seconds);
+    let first = |state: &Cluster, now: Now| {
+        snapshot::observe(&state.kernel, now, None).seats[0]
+            .condition
+            .clone()
+    };
+    // As a node does while it loads a large genesis.
+    for seconds in (0..=120).step_by(5) {
+        let record = NodeRecord::of_member(&member(1), 1);
+        state.kernel.nodes.apply_record(record, Some(at(seconds)));
+        for i in 2..=4 {
+            beat(&mut state, at(seconds), i, 1);
+        }
+        let condition = first(&state, at(seconds + 14));
+        let is_awaited = matches!(condition, Condition::Waiting { .. });
+        assert!(is_awaited, "after {seconds} s: {condition:?}");
+    }
+    let condition = first(&state, at(135));
+    assert!(
+        matches!(condition, Condition::Failed { .. }),
+        "{condition:?}"
+    );
+}
+
+/// A heartbeat of `i` that misses the votes of `missed`, with its head at 100.
+fn beat_missing(state: &mut Cluster, now: Now, i: u8, missed: &[u8]) {
+    beat_of(state, now, i, missed, |_| {});
+}
+
+pub(crate) fn beat_of(
+    state: &mut Cluster,
+    now: Now,
+    i: u8,
+    missed: &[u8],
+    change: impl Fn(&mut Heartbeat),
+) {
+    let report = |other: u8| VoteReport {
+        validator: key(other).public(),
+        height: Height(if missed.contains(&other) { 90 } else { 100 }),
+        age_ms: 9_000,
+        missing_ms: missed.contains(&other).then_some(8_500),
+    };
+    beat(state, now, i, 100);
+    let (_, mut beat) = state
+        .kernel
+        .nodes
+        .by_key(&key(i).public())
+        .unwrap()
+        .live
+        .beat
+        .clone()
+        .unwrap();
+    beat.seq += 1;
+    beat.votes = (1..=4).filter(|other| *other != i).map(report).collect();
+    change(&mut beat);
+    heartbeats::heartbeat(&mut state.kernel, now, 0, &key(i).public(), beat).unwrap();
+}
+
+#[test]
+fn a_broken_link_between_validators_is_shown_at_the_one_that_reports_it() {
+    let mut state = state(4);
+    let all = [1, 2, 3, 4];
+    for i in [1, 2, 3] {
+        beat_reaching(&mut state, AT, i, 1, &all);
+    }
+    beat_reaching(&mut state, AT, 4, 1, &[1, 3]);
+    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let unreached = status.nodes.values().map(|node| node.unreached.clone());
+    let node2 = NodeId::numbered(2);
+    assert_eq!(
+        unreached.collect::<Vec<_>>(),
+        [vec![], vec![], vec![], vec![node2], vec![]]
+    );
+}
+
+fn review(state: &mut Cluster, now: Now) -> Vec<(String, bool)> {
+    let verdicts = state.kernel.verdicts(now);
+    let changes = misconduct::review_votes(&mut state.kernel, now, &verdicts);
+    let describe = |change: crate::kernel::handlers::misconduct::SilenceChange| {
+        (change.label.to_string(), change.silence.is_some())
+    };
+    changes.into_iter().map(describe).collect()
+}
+
+fn votes_shown(state: &Cluster, now: Now, i: u8) -> (bool, Option<&'static str>) {
+    let status = status::status(state, now, crate::views::status::Overview::default());
+    let node = &status.nodes[&NodeId::numbered(i.into())];
+    (
+        node.voting,
+        node.symptom.as_ref().map(|symptom| symptom.code.code()),
+    )
+}
+
+/// Four members of which node1 leads, node4 being missed by the two others.
+fn not_voting() -> Cluster {
+    let mut state = state(4);
+    state.kernel.conduct.set_leader(Some(NodeId::numbered(1)));
+    for i in 1..=3 {
+        beat_missing(&mut state, AT, i, &[4]);
+    }
+    beat_missing(&mut state, AT, 4, &[]);
+    assert_eq!(review(&mut state, AT), [("node4".to_owned(), true)]);
+    state
+}
+
+#[test]
+fn a_member_whose_votes_do_not_arrive_is_shown_and_not_counted_on_and_not_replaced() {
+    let mut state = not_voting();
+    assert_eq!(review(&mut state, AT), [], "reported once");
+    assert_eq!(votes_shown(&state, AT, 4), (false, Some("not_voting")));
+    assert_eq!(votes_shown(&state, AT, 3), (true, None));
+    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    assert!(status.consensus_possible && status.healthy_nodes == 4);
+    let observed = snapshot::observe(&state.kernel, AT, None);
+    assert_eq!((observed.voting(), observed.voting_lately()), (3, 3));
+    let silent: Vec<bool> = observed
+        .seats
+        .iter()
+        .map(|seat| seat.silence.is_some())
+        .collect();
+    assert_eq!(silent, [false, false, false, true]);
+    let plan = planning::plan(&mut state, AT, None);
+    assert_eq!(plan.actions, [], "nothing is done about it yet");
+    let shown: Vec<String> = plan.shown().iter().map(ToString::to_string).collect();
+    assert_eq!(
+        shown,
+        ["node4: its votes do not reach the other validators"]
+    );
+    // One more that is gone, and the chain stands.
+    let later = AT + Duration::from_secs(14);
+    for i in [1, 2] {
+        beat_missing(&mut state, later, i, &[4]);
+    }
+    beat_missing(&mut state, later, 4, &[]);
+    let after = AT + Duration::from_secs(16);
+    let status = status::status(&state, after, crate::views::status::Overview::default());
+    assert!(
+        !status.consensus_possible,
+        "node4 does not make up for node3"
+    );
+    // It votes again.
+    let mut state = not_voting();
+    for i in [2, 3] {
+        beat_missing(&mut state, AT + Duration::from_secs(1), i, &[]);
+    }
+    let now = AT + Duration::from_secs(1);
+    assert_eq!(review(&mut state, now), [("node4".to_owned(), false)]);
+    assert_eq!(votes_shown(&state, now, 4), (true, None));
+    assert_eq!(snapshot::observe(&state.kernel, now, None).voting(), 4);
+}
+
+#[test]
+fn only_fresh_reports_of_level_members_of_the_epoch_count() {
+    type Spoil = fn(&mut Heartbeat);
+    let spoilt: [(&str, Spoil); 2] = [
+        ("it fetches blocks", |beat| beat.syncing = true),
+        ("it speaks of another epoch", |beat| beat.epoch = Epoch(1)),
+    ];
+    for (why, change) in spoilt {
+        let mut state = state(4);
+        beat_missing(&mut state, AT, 2, &[4]);
+        beat_of(&mut state, AT, 3, &[4], change);
+        beat_missing(&mut state, AT, 4, &[]);
+        assert_eq!(review(&mut state, AT), [], "{why}");
+    }
+    let mut state = state(4);
+    beat_missing(&mut state, AT, 2, &[4]);
+    beat_missing(&mut state, AT, 5, &[4]);
+    beat_missing(&mut state, AT, 4, &[]);
+    let later = AT + Duration::from_secs(8);
+    beat_missing(&mut state, later, 3, &[4]);
+    assert_eq!(review(&mut state, later), [], "too old, or a learner's");
+}
+
+#[test]
+fn a_member_that_is_not_heard_any_more_is_left_out_silently() {
+    let mut state = not_voting();
+    let later = AT + Duration::from_secs(16);
+    for i in 1..=3 {
+        beat_missing(&mut state, later, i, &[4]);
+    }
+    assert_eq!(review(&mut state, later), []);
+    assert!(state.kernel.conduct.silences().is_empty());
+}
+
+#[test]
+fn more_reports_than_a_record_names_members_are_refused() {
+    let mut state = state(4);
+    beat(&mut state, AT, 1, 100);
+    let (_, mut beat) = state
+        .kernel
+        .nodes
+        .by_key(&key(1).public())
+        .unwrap()
+        .live
+        .beat
+        .clone()
+        .unwrap();
+    let report = VoteReport {
+        validator: key(2).public(),
+        height: Height(1),
+        age_ms: 0,
+        missing_ms: None,
+    };
+    beat.seq += 1;
+    beat.votes = vec![report.clone(); MAX_MEMBERS];
+    heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat.clone()).unwrap();
+    beat.seq += 1;
+    beat.votes.push(report);
+    let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
+    assert!(
+        matches!(refused, Err(Refusal::Invalid { field: "votes", .. })),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn proposal_faults_are_shown_as_other_validators_report_them() {
+    let mut state = state(4);
+    for i in [1, 2, 4] {
+        beat(&mut state, AT, i, 100);
+    }
+    let last_beat = |state: &Cluster, i: u8| {
+        let node = state.kernel.nodes.by_key(&key(i).public()).unwrap();
+        node.live.beat.clone().unwrap().1
+    };
+    let report = |other: u8, invalid, not_in_time| ProposalFaultReport {
+        validator: key(other).public(),
+        invalid,
+        not_in_time,
+        withheld: 0,
+    };
+    let reports = [
+        (1, vec![report(4, 3, 0)]),
+        (2, vec![report(4, 2, 5), report(1, 0, 0)]),
+        // What a node says of itself is not used, and what it says of others is shown as its own report.
+        (4, vec![report(4, 9, 9), report(3, 1, 0)]),
+    ];
+    for (i, reports) in reports {
+        let mut beat = last_beat(&state, i);
+        beat.seq += 1;
+        beat.proposal_faults = reports;
+        heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(i).public(), beat).unwrap();
+    }
+    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let shown = |i: u64| {
+        let faults = status.nodes[&NodeId::numbered(i)].proposal_faults.clone()?;
+        let reporters: Vec<String> = faults.reporters.iter().map(ToString::to_string).collect();
+        Some((faults.invalid, faults.not_in_time, reporters.join(" ")))
+    };
+    assert_eq!(shown(1), None);
+    assert_eq!(shown(3), Some((1, 0, "node4".into())));
+    assert_eq!(shown(4), Some((3, 5, "node1 node2".into())));
+    let mut beat = last_beat(&state, 1);
+    beat.seq += 1;
+    beat.proposal_faults = vec![report(4, 1, 1); MAX_MEMBERS + 1];
+    let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
+    let field = "proposal_faults";
+    assert!(
+        matches!(refused, Err(Refusal::Invalid { field: found, .. }) if found == field),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn what_seems_to_be_silent_stays_while_a_validator_runs_nobody_knows_where() {
+    let mut state = state(4);
+
+    for number in [1, 2, 3, 6] {
+        manage(&mut state, number);
+    }
+    for i in 1..=4 {
+        beat(&mut state, AT, i, 7);
+    }
+    let useless = |state: &Cluster| {
+        let observed = snapshot::observe(&state.kernel, AT, None);
+        let place = observed.places.iter().find(|place| place.number == 6);
+        place.unwrap().useless
+    };
+    // The store knows of no instance that runs validator 4: it may be the one that is not heard.
+    assert_eq!(useless(&state), None);
+    manage(&mut state, 4);
+    assert_eq!(useless(&state), Some(Removal::Silent));
+}
+
+#[test]
+fn a_validator_that_has_not_registered_with_this_store_is_no_surplus() {
+    let mut state = state(4);
+    state.kernel.fleet.enable();
+    let record = ManagedRecord::new(4, Origin::Registry);
+    let label = record.label.clone();
+    state.kernel.fleet.put(vec![record], &mut output());
+    // An older copy of the store was put back: the instance is in the books, the node is not.
+    state.kernel.nodes.forget(&label);
+    let observed = snapshot::observe(&state.kernel, AT, None);
+    let place = observed
+        .places
+        .first()
+        .map(|place| (place.member, place.useless));
+    assert_eq!(place, Some((true, None)));
+    assert!(observed.candidates.iter().all(|one| one.label != label));
+}
+
+#[test]
+fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
+    for (exit_veto_ms, second, expected) in [
+        (Some(3_000), 14, true),
+        (Some(3_000), 15, false),
+        (None, 14, false),
+    ] {
+        let timing = Timing {
+            exit_veto_ms,
+            ..Timing::default()
+        };
+        // All four were started at 0, and two have not reported since.
+        let mut state = state_timed(4, &timing);
+        for number in 1..=4 {
+            manage(&mut state, number);
+        }
+        let now = Duration::from_secs(second);
+        beat(&mut state, now, 1, 9);
+        beat(&mut state, now, 2, 9);
+        let seen = snapshot::seen(&state.kernel, now, None).unwrap();
+        assert_eq!(
+            seen.awaits_restarts, expected,
+            "{exit_veto_ms:?} at {second} s"
+        );
+    }
+}
+
+/// Otherwise another one would be added beside it.
+#[test]
+fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
+    let mut state = state(4);
+    let label = manage(&mut state, 5);
+    state.kernel.fleet.stop(&label);
+    state
+        .kernel
+        .fleet
+        .exited(&label, Exit::Clean, Urgency::Learner, &mut output());
+    let candidates = |state: &Cluster| {
+        let candidates = snapshot::observe(&state.kernel, AT, None)
+            .candidates
+            .into_iter();
+        candidates.map(|one| one.label).collect::<Vec<NodeId>>()
+    };
+    assert_eq!(candidates(&state), std::slice::from_ref(&label));
+    state.kernel.fleet.update(&label, &mut output(), |record| {
+        record.removing = Some(Removal::Surplus);
+    });
+    assert!(candidates(&state).is_empty());
+}
+
+#[test]
+fn a_validator_that_the_store_lacks_keeps_the_label_of_its_record() {
+    let mut state = state(4);
+    // The store is a copy from before node3 came; another process of the registry's runs it.
+    state.kernel.nodes.forget(&NodeId::numbered(3));
+    let request = RegisterRequest {
+        node_id: None,
+        is_leader: false,
+        role: Role::Validator,
+        volume_id: VolumeId([3; 16]),
+        incarnation: 1,
+        process: ProcessId([3; 16]),
+        genesis_hash: None,
+        epoch: None,
+        addresses: vec!["/dns4/node3/tcp/50051".to_owned()],
+        http_url: "http://node3:8080".to_owned(),
+        rpc_url: "http://node3:8545".to_owned(),
+        version: String::new(),
+        zone: None,
+        versions: Versions::default(),
+    };
+    for grant in [None, Some(Grant::Instance(NodeId::numbered(2)))] {
+        let caller = Caller {
+            key: key(3).public(),
+            counter: 1,
+            grant,
+            wall_ms: 1,
+        };
+        let registered = registration::register(&state.kernel, AT, &caller, &request).unwrap();
+        let record = registered.record;
+        assert_eq!((record.label, record.number), (NodeId::numbered(3), 3));
+    }
+}
+
+#[test]
+fn a_stranger_cannot_vouch_for_a_silent_validator() {
+    for (standing, expected) in [
+        (Standing::Undecided, NodeState::Failed),
+        (Standing::Approved, NodeState::Unreachable),
+    ] {
+        let mut state = state(4);
+        state
+            .kernel
+            .nodes
+            .all_mut()
+            .get_mut(&NodeId::numbered(5))
+            .unwrap()
+            .record
+            .standing = standing;
+        beat(&mut state, AT, 4, 1);
+        beat_reaching(&mut state, AT * 2, 5, 1, &[4]);
+        assert_eq!(
+            state.kernel.verdicts(AT * 2)[&NodeId::numbered(4)].state,
+            expected
+        );
+    }
+}

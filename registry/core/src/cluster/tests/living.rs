@@ -1,0 +1,488 @@
+//! Validators that are replaced although they live, and the data of removed nodes.
+
+use axolotl_common::{
+    ChainRef, Evidence, Hash, Round, VoteKind,
+    registry_api::{CatchUp, Notice, RecoveryPhase, SILENT_AFTER, SymptomCode},
+    votes::{SignedVote, Vote},
+};
+
+use super::*;
+use crate::{
+    cluster::Cluster,
+    features::history::{
+        expiry,
+        retention::Retention,
+        types::{KeptData, KeptFor, KeptStep, Release},
+    },
+    kernel::{
+        membership::conduct::{LastSwap, SWAP_INTERVAL},
+        observe::snapshot,
+        planner::{lost_votes::REPLACED_AFTER, observed::Condition},
+    },
+    types::{
+        effect::Effect,
+        node::{Leaving, Swap},
+        plan::{Recovering, SeatChange, Waiting},
+        reason::Reason,
+        stored::Write,
+    },
+};
+
+fn s(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// Everybody reports at this time; the votes of node4 are missing.
+fn all_report(state: &mut Cluster, now: Now) {
+    for i in 1..=3 {
+        beat_missing(state, now, i, &[4]);
+    }
+    beat_missing(state, now, 4, &[]);
+    review(state, now);
+}
+
+fn last_swap(replaced: u8, successor: u8, until: Now) -> LastSwap {
+    let swap = Swap {
+        replaced: key(replaced).public(),
+        incarnation: 0,
+        successor: key(successor).public(),
+        at_ms: 0,
+    };
+    LastSwap { swap, until }
+}
+
+/// What is planned about node4 after its votes were missing for this long since they were shown to be.
+fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<Waiting>) {
+    let mut state = not_voting();
+    if let Some(last) = last {
+        state.kernel.conduct.swapped(last, &mut output());
+    }
+    let now = AT + shown_for;
+    all_report(&mut state, now);
+    let observed = snapshot::observe(&state.kernel, now, None);
+    let condition = &observed.seats[3].condition;
+    let failed = matches!(condition, Condition::Failed { why, .. } if *why == Reason::VotesMissing);
+    (failed, observed.silent)
+}
+
+#[test]
+fn a_living_validator_is_replaced_after_a_while_and_seldom() {
+    let due = REPLACED_AFTER - SILENT_AFTER;
+    let node = || NodeId::numbered(4);
+    let soon = AT + s(300);
+    let pause = Waiting::SwapPause {
+        node: node(),
+        minutes: 5,
+    };
+    let series = Waiting::SameSymptom { node: node() };
+    let table = [
+        ("too early", due - s(1), None, (false, None)),
+        ("due", due, None, (true, None)),
+        (
+            "another one was replaced a moment ago",
+            due,
+            Some(last_swap(9, 8, soon)),
+            (false, Some(pause)),
+        ),
+        (
+            "its predecessor had the same symptom",
+            due,
+            Some(last_swap(9, 4, soon)),
+            (false, Some(series.clone())),
+        ),
+        (
+            "the same, for however long",
+            due + SWAP_INTERVAL,
+            Some(last_swap(9, 4, soon)),
+            (false, Some(series)),
+        ),
+        (
+            "its predecessor was replaced long before",
+            due,
+            Some(last_swap(9, 4, AT - s(1))),
+            (true, None),
+        ),
+    ];
+    for (what, shown_for, last, expected) in table {
+        assert_eq!(after(shown_for, last), expected, "{what}");
+    }
+}
+
+#[test]
+fn the_alert_about_a_series_stays_until_the_votes_arrive() {
+    let mut state = not_voting();
+    state
+        .kernel
+        .conduct
+        .swapped(last_swap(9, 4, AT + s(300)), &mut output());
+    let due = AT + (REPLACED_AFTER - SILENT_AFTER);
+    let alert = Some(Waiting::SameSymptom {
+        node: NodeId::numbered(4),
+    });
+    all_report(&mut state, due);
+    assert_eq!(snapshot::observe(&state.kernel, due, None).silent, alert);
+    // One of the two others reports the contrary: neither is confirmed.
+    let later = due + s(1);
+    beat_missing(&mut state, later, 3, &[]);
+    review(&mut state, later);
+    assert!(!state.kernel.conduct.silences()[&key(4).public()].is_confirmed);
+    assert_eq!(snapshot::observe(&state.kernel, later, None).silent, alert);
+    let last = later + s(1);
+    for i in [2, 3] {
+        beat_missing(&mut state, last, i, &[]);
+    }
+    review(&mut state, last);
+    assert_eq!(snapshot::observe(&state.kernel, last, None).silent, None);
+}
+
+#[test]
+fn a_swap_is_durable_before_the_change_is_signed() {
+    let mut state = not_voting();
+    let at = Moment {
+        now: AT,
+        wall_ms: 5_000,
+    };
+    let mut out = Output::new(at, 1);
+    let replaced = |i| SeatChange::Replaced {
+        node: NodeId::numbered(i),
+        by: NodeId::numbered(5),
+    };
+    misconduct::note_swap(&mut state.kernel, &replaced(3), &mut out);
+    assert!(
+        state.kernel.conduct.last_swap().is_none(),
+        "node3 is not silent"
+    );
+    misconduct::note_swap(&mut state.kernel, &replaced(4), &mut out);
+    let (effects, _) = out.finish();
+    let Some(Effect::Persist(Write::Swap(swap))) = effects.first() else {
+        panic!("{effects:?}");
+    };
+    // The replaced one is used again only after another start.
+    let record = |state: &Cluster| {
+        state
+            .kernel
+            .nodes
+            .by_key(&key(4).public())
+            .unwrap()
+            .record
+            .clone()
+    };
+    assert!(state.kernel.conduct.is_muted(&record(&state)));
+    let started = NodeRecord {
+        incarnation: 1,
+        ..record(&state)
+    };
+    assert!(!state.kernel.conduct.is_muted(&started));
+    // The next process lets the rest of the time go by.
+    let restored = LastSwap::restored(swap.clone(), 5_000 + 60_000);
+    assert_eq!(restored.until, SWAP_INTERVAL - s(60));
+}
+
+fn two_votes(chain: &ChainRef, i: u8) -> Evidence {
+    let vote = |block| {
+        let vote = Vote {
+            epoch: Epoch(0),
+            height: Height(5),
+            round: Round(0),
+            kind: VoteKind::Precommit,
+            block,
+            validator: key(i).public(),
+        };
+        let signature = key(i).sign(&vote.sign_bytes(chain));
+        SignedVote { vote, signature }
+    };
+    Evidence::Votes {
+        first: vote(None),
+        second: vote(Some(Hash([1; 32]))),
+    }
+}
+
+#[test]
+fn two_signatures_in_one_place_cost_the_seat_and_nothing_less_does() {
+    let mut state = state(4);
+    for i in 1..=4 {
+        beat(&mut state, AT, i, 100);
+    }
+    let chain = state.kernel.membership.chain().unwrap().document.chain();
+    let at = Moment {
+        now: AT,
+        wall_ms: 0,
+    };
+    let mut out = Output::new(at, 1);
+    let reporter = NodeId::numbered(1);
+    let mut forged = two_votes(&chain, 3);
+    if let Evidence::Votes { second, .. } = &mut forged {
+        second.vote.block = Some(Hash([2; 32]));
+    }
+    misconduct::accuse(
+        &mut state.kernel,
+        &reporter,
+        vec![forged, two_votes(&chain, 2)],
+        &mut out,
+    );
+    assert!(
+        state.kernel.conduct.equivocations().is_empty(),
+        "after a false one nothing counts"
+    );
+    let proven = two_votes(&chain, 3);
+    // A key that never had a seat has none to lose.
+    let of_learner = two_votes(&chain, 5);
+    misconduct::accuse(
+        &mut state.kernel,
+        &reporter,
+        vec![of_learner, proven.clone(), proven.clone()],
+        &mut out,
+    );
+    misconduct::accuse(&mut state.kernel, &reporter, vec![proven], &mut out);
+    let (effects, _) = out.finish();
+    let events = effects.iter();
+    let events = events.filter(|effect| matches!(effect, Effect::Event(_)));
+    assert_eq!(events.count(), 1, "reported once: {effects:?}");
+    let observed = snapshot::observe(&state.kernel, AT, None);
+    let failed: Vec<bool> = observed
+        .seats
+        .iter()
+        .map(|seat| matches!(seat.condition, Condition::Failed { votes: true, .. }))
+        .collect();
+    assert_eq!(failed, [false, false, true, false]);
+    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let node = &status.nodes[&NodeId::numbered(3)];
+    let code = node.symptom.as_ref().map(|symptom| symptom.code);
+    assert_eq!(code, Some(SymptomCode::Equivocating));
+    assert!(!node.voting && !node.approved, "{node:?}");
+}
+
+pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> Option<KeptStep> {
+    let mut data = KeptData {
+        node: NodeId::numbered(7),
+        voted: true,
+        archive: false,
+        conflict: false,
+        head: Height(50),
+        oldest: Height(1),
+        removed_ms: 0,
+        key_destroyed: true,
+        release: Release::None,
+        ordered: None,
+    };
+    change(&mut data);
+    let keep = state.kernel.rules.keep_replaced;
+    let is_short = state.retention.is_short_of_space();
+    state.retention = Retention::restored([data].into_iter(), keep, 0);
+    state.retention.note_space(is_short);
+    planning::observe(state, AT, None).kept[0].step
+}
+
+#[test]
+fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
+    let mut state = state(4);
+    for i in 1..=5 {
+        beat(&mut state, AT, i, 100);
+    }
+    let lacks = |state: &mut Cluster, i: u64, oldest: u64, fetches: bool| {
+        let node = state
+            .kernel
+            .nodes
+            .all_mut()
+            .get_mut(&NodeId::numbered(i))
+            .unwrap();
+        let (_, beat) = node.live.beat.as_mut().unwrap();
+        beat.oldest = Height(oldest);
+        beat.catching_up = fetches.then_some(CatchUp::History {
+            oldest: Height(oldest),
+            origin: axolotl_common::Origin::ZERO,
+            left_s: None,
+        });
+    };
+    let left = NodeId::numbered(5);
+    state
+        .kernel
+        .nodes
+        .all_mut()
+        .get_mut(&left)
+        .unwrap()
+        .record
+        .leaving = Some(Leaving::Drain);
+    let serves = |state: &Cluster| {
+        let observed = planning::observe(state, AT, None).kernel;
+        let count = observed.serving.len() + observed.dismissed.len();
+        assert_eq!(count, 1, "{observed:?}");
+        observed.serving.contains(&left)
+    };
+    assert!(!serves(&state), "all have them");
+    for i in 2..=4 {
+        lacks(&mut state, i, 90, true);
+    }
+    assert!(serves(&state), "only node1 has them");
+    let plan = planning::plan(&mut state, AT, None);
+    let node = left.clone();
+    assert!(
+        plan.waiting.contains(&Waiting::History { node }),
+        "{plan:?}"
+    );
+    assert!(plan.next.is_some(), "it is looked again");
+    lacks(&mut state, 2, 1, false);
+    assert!(!serves(&state), "two have them");
+    for i in 1..=4 {
+        lacks(&mut state, i, 90, false);
+    }
+    assert!(!serves(&state), "nobody wants them");
+}
+
+#[test]
+fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
+    let heard = |heights: &[u64]| {
+        let mut state = state(4);
+        state.kernel.rules.keep_replaced = AT - s(1);
+        for (i, height) in (1..).zip(heights) {
+            beat(&mut state, AT, i, *height);
+        }
+        state
+    };
+    let needs = |state: &Cluster| {
+        let shown = expiry::kept_shown(state, AT);
+        shown[0].held_by.as_ref().map(|why| why.code.clone())
+    };
+    let mut state = heard(&[100, 100, 100]);
+    assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
+    let key_left = |data: &mut KeptData| data.key_destroyed = false;
+    state.kernel.rules.keep_replaced = AT + s(1);
+    assert_eq!(kept(&mut state, |_| {}), None, "too early");
+    assert_eq!(kept(&mut state, key_left), Some(KeptStep::DestroyKey));
+    let never_voted = |data: &mut KeptData| data.voted = false;
+    assert_eq!(kept(&mut state, never_voted), Some(KeptStep::Erase));
+    state.retention.note_space(true);
+    assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
+
+    let archive = |data: &mut KeptData| data.archive = true;
+    assert_eq!(kept(&mut state, archive), None);
+    assert_eq!(needs(&state).as_deref(), Some("last_archive"));
+    state
+        .kernel
+        .nodes
+        .all_mut()
+        .values_mut()
+        .next()
+        .unwrap()
+        .record
+        .archive = true;
+    assert_eq!(kept(&mut state, archive), Some(KeptStep::Erase));
+
+    // Nodes that took over a state lack the older blocks until they have fetched them.
+    for node in state.kernel.nodes.all_mut().values_mut() {
+        if let Some((_, beat)) = &mut node.live.beat {
+            beat.oldest = Height(40);
+        }
+    }
+    assert_eq!(kept(&mut state, |_| {}), None);
+    assert_eq!(needs(&state).as_deref(), Some("few_copies"));
+    let as_young = |data: &mut KeptData| data.oldest = Height(40);
+    assert_eq!(kept(&mut state, as_young), Some(KeptStep::Erase));
+
+    // One other node holds its blocks: not enough, but an operator may insist.
+    let mut state = heard(&[100, 40, 40, 40]);
+    assert_eq!(kept(&mut state, |_| {}), None);
+    assert_eq!(needs(&state).as_deref(), Some("few_copies"));
+    let label = NodeId::numbered(7);
+    let refused = expiry::release(&state, &label, false, AT);
+    let why = KeptFor::FewCopies { have: 1, needed: 2 };
+    assert!(
+        matches!(&refused, Err(crate::CallError::Refused(Refusal::DataNeeded { why: w, .. })) if *w == why),
+        "{refused:?}"
+    );
+    let forced = expiry::release(&state, &label, true, AT).unwrap();
+    let forced = |data: &mut KeptData| data.release = forced.release;
+    assert_eq!(kept(&mut state, forced), Some(KeptStep::Erase));
+
+    // Neither key nor data is touched while it may be a survivor's, or evidence.
+    let mut state = heard(&[100, 100, 100]);
+    state.kernel.recovering = Some(Recovering {
+        phase: RecoveryPhase::Sealing,
+        summary: Notice::default(),
+        locked: Vec::new(),
+    });
+    assert_eq!(kept(&mut state, key_left), None);
+    assert_eq!(needs(&state).as_deref(), Some("open_recovery"));
+    state.kernel.recovering = None;
+    let mut halved = heard(&[100, 100]);
+    assert_eq!(kept(&mut halved, key_left), None);
+    assert_eq!(needs(&halved).as_deref(), Some("open_recovery"));
+    assert_eq!(kept(&mut state, |data| data.conflict = true), None);
+    assert_eq!(needs(&state).as_deref(), Some("open_conflict"));
+    state.kernel.membership.set_entered(Epoch(0), Height(100));
+    assert_eq!(kept(&mut state, key_left), None);
+    assert_eq!(needs(&state).as_deref(), Some("first_block"));
+}
+
+#[test]
+fn a_removed_node_that_comes_back_gets_no_seat() {
+    let mut state = state(4);
+    for i in 1..=5 {
+        beat(&mut state, AT, i, 100);
+    }
+    let fifth = NodeId::numbered(5);
+    let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
+    node.record.standing = Standing::Approved;
+    let counted = |state: &Cluster| {
+        let observed = snapshot::observe(&state.kernel, AT, None);
+        (observed.candidates.len(), observed.living)
+    };
+    assert_eq!(counted(&state), (1, 5));
+    kept(&mut state, |data| data.node = fifth);
+    assert_eq!(counted(&state), (0, 4));
+}
+
+#[test]
+fn a_removed_node_that_this_process_never_heard_may_hold_every_block() {
+    let mut state = state(4);
+    let learner = NodeId::numbered(5);
+    let node = state.kernel.nodes.all_mut().get_mut(&learner).unwrap();
+    node.record.instance = Some(learner.clone());
+    let keeps = |state: &Cluster| {
+        snapshot::observe(&state.kernel, AT, None)
+            .brakes
+            .iter()
+            .any(|brake| brake.refuses(crate::kernel::planner::permits::Operation::Remove))
+    };
+    assert!(keeps(&state), "nobody has reported how long the chain is");
+    for i in 1..=4 {
+        beat(&mut state, AT, i, 100);
+    }
+    assert!(!keeps(&state));
+    let head = |state: &Cluster, label: &NodeId| expiry::data_of(&state.kernel, label, AT, 0).head;
+    assert_eq!(head(&state, &learner), Height(100));
+    beat(&mut state, AT, 5, 40);
+    assert_eq!(head(&state, &learner), Height(40));
+    let unregistered = NodeId::numbered(9);
+    assert_eq!(head(&state, &unregistered), Height(0));
+}
+
+#[test]
+fn an_ordinary_standby_takes_an_archives_seat_only_if_no_archive_can_be_added() {
+    let mut state = state(4);
+    state.kernel.fleet.enable();
+    state
+        .kernel
+        .nodes
+        .all_mut()
+        .get_mut(&NodeId::numbered(4))
+        .unwrap()
+        .record
+        .archive = true;
+    manage(&mut state, 5);
+    for i in [1, 2, 3, 5] {
+        beat(&mut state, AT, i, 100);
+    }
+    assert_eq!(
+        snapshot::observe(&state.kernel, AT, None).candidates.len(),
+        0
+    );
+    state
+        .kernel
+        .fleet
+        .checked(Some(Notice::new("quota", "exceeded")), AT);
+    assert_eq!(
+        snapshot::observe(&state.kernel, AT, None).candidates.len(),
+        1
+    );
+}

@@ -1,0 +1,108 @@
+//! A chain that continues another one, above 2^32.
+
+use axolotl_common::registry_api::{Directive, HistoryReport};
+
+use super::{living::kept, *};
+use crate::{
+    cluster::Cluster,
+    features::history::{expiry, full_copies, types::KeptStep},
+    kernel::{handlers::halts, observe::brakes::brakes, planner::permits::Brake},
+};
+
+const ORIGIN: u64 = 5 << 32;
+
+fn unheard() -> Cluster {
+    state_at(ORIGIN, 4, &Timing::default())
+}
+
+/// Four validators that hold every block up to `head`.
+fn heard(head: u64) -> Cluster {
+    let mut state = unheard();
+    for i in 1..=4 {
+        beat(&mut state, AT, i, head);
+    }
+    state
+}
+
+fn change_beats(state: &mut Cluster, change: impl Fn(&mut Heartbeat)) {
+    for node in state.kernel.nodes.all_mut().values_mut() {
+        if let Some((_, beat)) = &mut node.live.beat {
+            change(beat);
+        }
+    }
+}
+
+#[test]
+fn the_chain_awaits_its_first_block_at_the_origin() {
+    let awaits = |state: &Cluster| {
+        let brakes = brakes(&state.kernel, None, AT);
+        brakes
+            .iter()
+            .any(|brake| matches!(brake, Brake::FirstBlock))
+    };
+    for state in [unheard(), heard(0), heard(ORIGIN)] {
+        assert_eq!(state.kernel.head(AT), Height(ORIGIN));
+        assert!(awaits(&state));
+        assert!(!full_copies::is_first_block_held(&state.kernel));
+    }
+    assert!(!awaits(&heard(ORIGIN + 1)));
+    assert!(full_copies::is_first_block_held(&heard(ORIGIN + 1).kernel));
+}
+
+#[test]
+fn no_halt_is_reported_while_the_validators_load_the_genesis() {
+    let halted_at = |mut state: Cluster| {
+        for seconds in 0..600 {
+            let now = AT + Duration::from_secs(seconds);
+            halts::review(
+                &mut state.kernel,
+                &mut Output::new(Moment { now, wall_ms: 0 }, 1),
+            );
+        }
+        state.kernel.progress.halt().map(|halt| halt.height)
+    };
+    assert_eq!(halted_at(unheard()), None);
+    assert_eq!(halted_at(heard(ORIGIN)), Some(Height(ORIGIN)));
+}
+
+#[test]
+fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
+    let head = ORIGIN + 100;
+    let permit = |oldest: u64| {
+        let mut state = heard(head);
+        change_beats(&mut state, |beat| {
+            beat.oldest = Height(oldest);
+            beat.history = Some(HistoryReport {
+                budget: None,
+                full_copy: true,
+                damaged: false,
+            });
+        });
+        full_copies::permit(&state.kernel, &state.kernel.verdicts(AT), AT)
+    };
+    assert!(
+        matches!(permit(ORIGIN + 1), Some(Directive::Prune { below, .. }) if below == Height(head))
+    );
+    assert!(permit(ORIGIN + 2).is_none());
+}
+
+#[test]
+fn data_of_an_unheard_node_stays_until_others_hold_every_block() {
+    let table = [
+        (ORIGIN + 100, ORIGIN + 1, None),
+        (ORIGIN + 100, ORIGIN + 2, Some("few_copies")),
+        (ORIGIN, ORIGIN + 1, Some("first_block")),
+    ];
+    for (head, oldest, expected) in table {
+        let mut state = heard(head);
+        state.kernel.rules.keep_replaced = AT / 2;
+        change_beats(&mut state, |beat| beat.oldest = Height(oldest));
+        let step = kept(&mut state, |data| {
+            (data.oldest, data.head) = (Height(0), Height(head));
+        });
+        assert_eq!(step, expected.is_none().then_some(KeptStep::Erase));
+        let shown = expiry::kept_shown(&state, AT);
+        let held_by = shown[0].held_by.as_ref().map(|why| why.code.as_str());
+        assert_eq!(held_by, expected);
+    }
+}

@@ -1,0 +1,254 @@
+//! The outcome of the last backups, as `axolotl backup` reports it. It is shown, and affects no decision.
+
+pub(crate) mod lag;
+pub(crate) mod sources;
+pub mod types;
+
+use std::{collections::BTreeMap, fmt};
+
+use axolotl_common::{
+    Height,
+    registry_api::{ArchiveProgress, BackupStatus, BackupSuccess, KnownArchive},
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use self::types::{BackupRules, NewestBackups, StoredBackup};
+use crate::{
+    MAX_TEXT_LEN,
+    cluster::Cluster,
+    kernel::witnesses::archives::MAX_ARCHIVES,
+    types::{
+        effect::Output,
+        policy::{Declaration, Policy},
+        stored::Write,
+        text::rfc3339,
+    },
+};
+
+/// A warning about backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum BackupWarning {
+    /// The newest backup is too old, or there is none. Once there is a full one, only full ones count.
+    BackupOverdue {
+        /// When the newest one was started, RFC 3339.
+        newest: Option<String>,
+        /// Whether that one leaves out the older blocks.
+        state_only: bool,
+    },
+    /// The last attempt of one kind failed.
+    BackupFailed {
+        /// Whether it was to leave out the older blocks.
+        state_only: bool,
+        /// The command's error.
+        cause: String,
+    },
+    /// The continuous backup is behind the chain, or keeps failing.
+    BackupLagging {
+        /// The newest block that can be restored, if one was reported.
+        height: Option<Height>,
+        /// Time since the archive was last known to hold every block.
+        lag_seconds: u64,
+        /// The archiver's error, if it reports one.
+        cause: Option<String>,
+    },
+}
+
+const fn kind(state_only: bool) -> &'static str {
+    match state_only {
+        true => "state-only",
+        false => "full",
+    }
+}
+
+impl BackupWarning {
+    /// Declares each warning as a condition.
+    pub fn declarations() -> Vec<Declaration> {
+        let risk = |alert| Policy::warning(alert).fails_strict();
+        vec![
+            risk("AxolotlBackupOverdue").of(&Self::BackupOverdue {
+                newest: Some("2026-01-01T03:00:00Z".to_owned()),
+                state_only: false,
+            }),
+            risk("AxolotlBackupFailed").of(&Self::BackupFailed {
+                state_only: false,
+                cause: "no node provided the chain".to_owned(),
+            }),
+            risk("AxolotlBackupLagging").of(&Self::BackupLagging {
+                height: Some(Height(128)),
+                lag_seconds: 45,
+                cause: Some("the disk is full".to_owned()),
+            }),
+        ]
+    }
+}
+
+impl fmt::Display for BackupWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BackupOverdue { newest: None, .. } => {
+                f.write_str("the chain has no backup; run `axolotl backup`")
+            }
+            Self::BackupOverdue {
+                newest: Some(time),
+                state_only,
+            } => write!(
+                f,
+                "the newest {} backup, from {time}, is older than BACKUP_MAX_AGE; run `axolotl backup`, and check its schedule",
+                kind(*state_only)
+            ),
+            Self::BackupLagging {
+                height,
+                lag_seconds,
+                cause,
+            } => {
+                f.write_str("the continuous backup ")?;
+                match height {
+                    Some(height) => write!(f, "is {lag_seconds} s behind, at block {height}"),
+                    None => write!(f, "has reported no restorable block for {lag_seconds} s"),
+                }?;
+                match (cause, height) {
+                    (Some(cause), _) => write!(f, ", and is failing: {cause}"),
+                    (None, Some(_)) => f.write_str("; check that the archiver runs and keeps up"),
+                    (None, None) => f.write_str("; its first base snapshot may still be running"),
+                }
+            }
+            Self::BackupFailed { state_only, cause } => {
+                write!(f, "the last {} backup failed: {cause}", kind(*state_only))
+            }
+        }
+    }
+}
+
+/// For each kind the newest backup, which is durable, and the failure since, which is not. A full backup stands in for a
+/// state-only one, but not the reverse: frequent state-only backups must not hide that full ones fail.
+#[derive(Clone, Debug)]
+pub(crate) struct Backups {
+    newest: NewestBackups,
+    /// Causes, by whether the attempt was state-only.
+    failures: BTreeMap<bool, String>,
+}
+
+impl Backups {
+    pub(crate) fn restored(newest: Option<NewestBackups>) -> Self {
+        Self {
+            newest: newest.unwrap_or_default(),
+            failures: BTreeMap::new(),
+        }
+    }
+
+    /// Records a verified backup. Its age counts from its start, since it holds the chain as of then.
+    pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut Output) {
+        let summary = report.backup;
+        let slot = if summary.state_only {
+            self.failures.remove(&true);
+            &mut self.newest.state_only
+        } else {
+            self.failures.clear();
+            &mut self.newest.full
+        };
+        let now_ms = out.at.wall_ms;
+        let started_ms = now_ms.saturating_sub(report.took_ms);
+        // A slow backup may end after a later one. A time in the future comes from a clock that was set back since.
+        let is_newer = |known: &StoredBackup| (started_ms + 1..=now_ms).contains(&known.started_ms);
+        if !slot.as_ref().is_some_and(is_newer) {
+            *slot = Some(StoredBackup {
+                started_ms,
+                summary,
+            });
+            out.persist(Write::Backup(self.newest.clone()));
+        }
+    }
+
+    /// Returns the archives that must not be started again without the operator.
+    pub(crate) fn archives(&self) -> &[KnownArchive] {
+        &self.newest.archives
+    }
+
+    /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
+    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut Output) {
+        let known = &mut self.newest.archives;
+        if known.contains(&archive) {
+            return;
+        }
+        known.retain(|other| !(other.supervised && archive.supervised));
+        known.push(archive);
+        known.drain(..known.len().saturating_sub(MAX_ARCHIVES));
+        out.persist(Write::Backup(self.newest.clone()));
+    }
+
+    /// Lets archivers start new archives. Those that work report theirs again within seconds.
+    pub(crate) fn forget_archives(&mut self, out: &mut Output) {
+        self.newest.archives.clear();
+        out.persist(Write::Backup(self.newest.clone()));
+    }
+
+    /// Records a failed attempt.
+    pub(crate) fn failed(&mut self, state_only: bool, mut cause: String) {
+        cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
+        self.failures.insert(state_only, cause);
+    }
+
+    /// Returns the newest backup of each kind.
+    pub(crate) fn newest(&self) -> impl Iterator<Item = &StoredBackup> {
+        self.newest.full.iter().chain(&self.newest.state_only)
+    }
+
+    /// Returns the newest backup of any kind as `/status` shows it.
+    pub(crate) fn shown(&self) -> Option<BackupStatus> {
+        let newest = self.newest().max_by_key(|backup| backup.started_ms)?;
+        Some(BackupStatus {
+            time: rfc3339(newest.started_ms),
+            summary: newest.summary.clone(),
+        })
+    }
+
+    /// Returns the warnings at this wall-clock time.
+    pub(crate) fn warnings(&self, rules: BackupRules, now_ms: u64) -> Vec<BackupWarning> {
+        let counted = self
+            .newest
+            .full
+            .as_ref()
+            .or(self.newest.state_only.as_ref());
+        let is_overdue = counted.map_or(rules.is_required, |backup| {
+            u128::from(now_ms.saturating_sub(backup.started_ms)) > rules.max_age.as_millis()
+        });
+        let overdue = is_overdue.then(|| BackupWarning::BackupOverdue {
+            newest: counted.map(|backup| rfc3339(backup.started_ms)),
+            state_only: counted.is_some_and(|backup| backup.summary.state_only),
+        });
+        let failures = self.failures.clone().into_iter();
+        let failed =
+            failures.map(|(state_only, cause)| BackupWarning::BackupFailed { state_only, cause });
+        overdue.into_iter().chain(failed).collect()
+    }
+}
+
+/// Handles a report of an archiver: where its archive ends, which the kernel takes as evidence, or what it has added.
+pub(crate) fn note_progress(cluster: &mut Cluster, progress: ArchiveProgress, out: &mut Output) {
+    match (cluster.kernel.membership.chain(), progress.found.clone()) {
+        (Some(chain), Some(end)) => {
+            cluster
+                .kernel
+                .certificates
+                .raise(chain, end.certificate.clone(), out);
+            cluster
+                .kernel
+                .archives
+                .report(progress.archive.map(|archive| archive.place), end);
+        }
+        (Some(_), None) => {
+            if let Some(archive) = progress.archived.and(progress.archive) {
+                cluster.backups.remember(archive, out);
+            }
+            let head = cluster.kernel.head(out.at.now);
+            cluster.archive_lag.report(out.at, head, progress);
+        }
+        (None, _) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests;

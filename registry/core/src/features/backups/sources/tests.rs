@@ -1,0 +1,73 @@
+//! The sources of a backup, from the nodes' heartbeats.
+
+use std::time::Duration;
+
+use axolotl_common::NodeId;
+
+use crate::{
+    Now,
+    cluster::{Cluster, tests::*},
+    features::backups::sources,
+    types::node::NodeRecord,
+};
+
+const SECOND: Now = Duration::from_secs(1);
+
+/// Four validators led by node1, and node5 without a seat, all at height 100.
+fn led_by_node1() -> Cluster {
+    let mut state = state(4);
+    manage(&mut state, 5);
+    state.kernel.conduct.set_leader(Some(NodeId::numbered(1)));
+    for i in 1..=5 {
+        beat(&mut state, AT, i, 100);
+    }
+    state
+}
+
+fn source_numbers(state: &Cluster, now: Now) -> Vec<u64> {
+    let sources = sources::sources(&state.kernel, now).into_iter();
+    sources
+        .map(|source| source.node.number().unwrap())
+        .collect()
+}
+
+#[test]
+fn a_node_without_a_seat_is_the_first_source_and_the_leader_the_last() {
+    assert_eq!(source_numbers(&led_by_node1(), AT), [5, 2, 3, 4, 1]);
+}
+
+#[test]
+fn a_stale_node_is_no_source_but_one_with_an_older_heartbeat_is() {
+    let mut state = led_by_node1();
+    let (later, last) = (AT + 4 * SECOND, AT + 5 * SECOND);
+    for i in 1..=4 {
+        beat(&mut state, later, i, 500);
+    }
+    assert_eq!(source_numbers(&state, later), [5, 2, 3, 4, 1]);
+    beat(&mut state, last, 5, 100);
+    assert_eq!(source_numbers(&state, last), [2, 3, 4, 1]);
+}
+
+#[test]
+fn a_stale_node_is_a_source_when_no_other_is_left() {
+    let mut state = led_by_node1();
+    beat(&mut state, AT + 14 * SECOND, 5, 7);
+    assert_eq!(source_numbers(&state, AT + 20 * SECOND), [5]);
+}
+
+#[test]
+fn the_published_address_of_a_source_follows_the_registered_one() {
+    let (mut state, label) = (state(4), NodeId::numbered(5));
+    let mut record = NodeRecord::of_member(&member(5), 5);
+    record.rpc_url = "https://node5:8545".to_owned();
+    state.kernel.nodes.apply_record(record, None);
+    assert_eq!(sources::endpoint(&state.kernel, &label), None, "a stranger");
+
+    manage(&mut state, 5);
+    let mut managed = state.kernel.fleet.managed()[&label].record.clone();
+    let instance = managed.instance.as_mut().unwrap();
+    instance.public_rpc_url = Some("http://127.0.0.1:8550".to_owned());
+    state.kernel.fleet.put(vec![managed], &mut output());
+    let (_, urls) = sources::endpoint(&state.kernel, &label).unwrap();
+    assert_eq!(urls, ["https://node5:8545", "https://127.0.0.1:8550"]);
+}

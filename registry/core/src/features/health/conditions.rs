@@ -1,0 +1,132 @@
+//! The catalogue of conditions, and which of them hold (decision 72).
+//!
+//! `axolotl status --check`, the dashboard, the webhook and the metric all read the result of [`evaluate`]. It depends on the status
+//! alone, so a command can also judge a registry of an earlier release.
+
+mod faults;
+mod margin;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use axolotl_common::registry_api::{HealthCondition, Notice, Severity, StatusResponse};
+
+use super::warnings::Warning;
+use crate::{
+    features::{backups::BackupWarning, history::disks::DiskWarning},
+    types::{
+        plan::Waiting,
+        platform::Platform,
+        policy::{Declaration, Policy},
+        reason::Fence,
+    },
+};
+
+pub use self::{
+    faults::ChainFault,
+    margin::{QuorumMargin, has_target_nodes, planned_absences},
+};
+
+/// The policy for errors of runtimes and of `AUTHORITY_COMMAND`, whose codes the core does not know.
+pub const UNDECLARED: Policy = Policy::critical("AxolotlRuntimeUnreachable").after(60);
+
+/// Returns every condition, with the advice for a platform.
+pub fn catalogue(platform: Platform) -> Vec<Declaration> {
+    [
+        ChainFault::declarations(),
+        Fence::declarations(platform),
+        Waiting::declarations(),
+        Warning::declarations(platform),
+        DiskWarning::declarations(),
+        BackupWarning::declarations(),
+    ]
+    .concat()
+}
+
+/// Returns what follows from a code, if it is declared.
+pub fn policy(code: &str) -> Option<Policy> {
+    static POLICIES: LazyLock<BTreeMap<String, Policy>> = LazyLock::new(|| {
+        let all = catalogue(Platform::default()).into_iter();
+        all.map(|one| (one.sample.code, one.policy)).collect()
+    });
+    POLICIES.get(code).copied()
+}
+
+/// Returns what follows from an event, which has no duration.
+pub fn event_policy(code: &str) -> Policy {
+    match code {
+        "exited" => Policy::warning("AxolotlCrashLoop"),
+        // The halt has its own alert, so only the result of a recovery is news.
+        "record_signed" => Policy::warning("AxolotlQuorumLost"),
+        _ => Policy::INFO,
+    }
+}
+
+/// Returns a notice as a condition.
+pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
+    let Notice {
+        code,
+        message,
+        data,
+    } = notice.into();
+    let Policy {
+        severity,
+        delay_s,
+        fails,
+        alert,
+    } = policy(&code).unwrap_or(UNDECLARED);
+    HealthCondition {
+        code,
+        message,
+        data,
+        node: None,
+        severity,
+        delay_s,
+        fails,
+        alert: alert.map(str::to_owned),
+    }
+}
+
+/// Returns the conditions that a registry reports, or would report if it were of this release.
+pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
+    status
+        .conditions
+        .clone()
+        .unwrap_or_else(|| evaluate(status))
+}
+
+/// Returns the conditions that hold, those of the whole chain first.
+pub fn evaluate(status: &StatusResponse) -> Vec<HealthCondition> {
+    let mut found = faults::of_chain(status);
+    found.extend(status.warnings.iter().filter_map(of_warning));
+    for why in &status.readiness.blocked {
+        let has_alert = found
+            .iter()
+            .any(|one| one.code == why.code && one.severity > Severity::Info);
+        let blocked = raise(&ChainFault::HealingBlocked { why: why.clone() });
+        // These causes have their own alert under the code of their error.
+        let is_fault = why
+            .field("fault")
+            .is_some_and(|fault| found.iter().any(|one| fault["code"] == one.code));
+        found.push(blocked.quiet_if(has_alert || is_fault));
+    }
+    found.extend(faults::of_nodes(status));
+    found
+}
+
+fn of_warning(warning: &Notice) -> Option<HealthCondition> {
+    let mut condition = raise(warning.clone());
+    match warning.code.as_str() {
+        // Three zones cannot avoid a full one.
+        "full_zone" if warning.field("loss").is_none_or(|loss| loss != "stop") => return None,
+        // Each seat waits for another owner.
+        "seat_waits" => {
+            condition.node = warning
+                .field("node")
+                .and_then(|node| node.as_str()?.parse().ok());
+        }
+        _ => {}
+    }
+    Some(condition)
+}

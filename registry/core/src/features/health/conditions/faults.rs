@@ -1,0 +1,379 @@
+//! The conditions that follow from the rest of the status, and those that only a replica or a command can observe.
+
+use std::{collections::BTreeMap, fmt};
+
+use axolotl_common::{
+    Height, NodeId, Zone,
+    registry_api::{
+        CheckLevel, Coded, Halt, HealthCondition, MaintenancePhase, NodeState, NodeStatus, Notice,
+        Role, SpareStatus, StatusResponse, SymptomCode, UpgradePhase,
+    },
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::{QuorumMargin, has_target_nodes, planned_absences, raise};
+use crate::{
+    features::health::warnings::Warning,
+    mutant,
+    types::{
+        policy::{Declaration, Policy},
+        text::names,
+    },
+};
+
+/// A routine replacement ends within this, and must wake nobody.
+const REPLACEMENT_S: u64 = 60;
+/// A new seat waits for a state sync, and with offline keys for the change delay.
+const NEW_SEAT_S: u64 = 900;
+
+/// A condition that is not among the `warnings` of the status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ChainFault {
+    /// No blocks are finalised.
+    Halted(Halt),
+    /// Fewer validators than a quorum are known to vote.
+    QuorumLost(QuorumMargin),
+    /// Exactly a quorum votes.
+    MarginUsedUp(QuorumMargin),
+    /// Too few nodes are healthy to fill the seats.
+    NodesMissing {
+        /// Desired number of validators.
+        target: usize,
+    },
+    /// Fewer validators vote than desired, however many nodes are healthy.
+    SeatsMissing {
+        /// Validators that vote.
+        voting: usize,
+        /// Desired number of validators.
+        target: usize,
+    },
+    /// A zone is reserved.
+    Maintenance {
+        /// The zone.
+        zone: Zone,
+    },
+    /// Healing is off, or waits for a person.
+    HealingBlocked {
+        /// The cause.
+        why: Notice,
+    },
+    /// An upgrade can neither continue nor roll back.
+    UpgradeHalted {
+        /// The node and its fault.
+        why: Notice,
+    },
+    /// All nodes of a zone have failed.
+    ZoneFailed {
+        /// The zone.
+        zone: Zone,
+        /// Its nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// A node has failed.
+    NodeFailed(NodeDetail),
+    /// Peers reach a node that the registry does not hear.
+    NodeUnreachable(NodeDetail),
+    /// A node must not vote.
+    NodeUnfit(NodeDetail),
+    /// A validator's votes do not arrive.
+    NotVoting(NodeDetail),
+    /// A validator has signed conflicting messages.
+    Equivocating(NodeDetail),
+    /// A replica cannot use etcd.
+    StoreUnavailable {
+        /// The error.
+        cause: String,
+    },
+    /// A command finds the gateway unready.
+    Gateway {
+        /// What it has found.
+        state: String,
+    },
+    /// A gateway reports that its TLS certificate has expired.
+    CertificateExpired,
+}
+
+/// What is wrong with one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NodeDetail {
+    node: NodeId,
+    detail: String,
+}
+
+impl ChainFault {
+    /// Declares each fault as a condition.
+    pub fn declarations() -> Vec<Declaration> {
+        let (critical, warning) = (Policy::critical, Policy::warning);
+        let not_replaced = warning("AxolotlNodeNotReplaced").after(REPLACEMENT_S);
+        let margin = |voting| QuorumMargin {
+            validators: 4,
+            voting,
+            quorum: 3,
+        };
+        let node = |detail: &str| NodeDetail {
+            node: NodeId::numbered(3),
+            detail: detail.to_owned(),
+        };
+        let zone = || "eu-1".parse::<Zone>().expect("a valid name");
+        vec![
+            // A halt has lasted already; the delay lets the nodes report its cause.
+            critical("AxolotlChainHalted")
+                .after(3)
+                .of(&Self::Halted(Halt {
+                    height: Height(25),
+                    seconds: 20,
+                    advice: None,
+                })),
+            critical("AxolotlQuorumLost").of(&Self::QuorumLost(margin(2))),
+            critical("AxolotlHealingBlocked").of(&Self::HealingBlocked {
+                why: (&Warning::ShutDown).into(),
+            }),
+            critical("AxolotlMisbehavingValidator")
+                .after(0)
+                .of(&Self::Equivocating(node("it signed two prevotes"))),
+            critical("AxolotlStoreUnavailable").of(&Self::StoreUnavailable {
+                cause: "timed out".to_owned(),
+            }),
+            warning("AxolotlNoFailureTolerated")
+                .after(REPLACEMENT_S)
+                .of(&Self::MarginUsedUp(margin(3))),
+            warning("AxolotlUpgradeHalted")
+                .fails_strict()
+                .of(&Self::UpgradeHalted {
+                    why: Notice::new("crashed", "node3: it crashed"),
+                }),
+            warning("AxolotlCertificateExpiresSoon")
+                .fails_strict()
+                .of(&Self::CertificateExpired),
+            not_replaced
+                .after(NEW_SEAT_S)
+                .fails_strict()
+                .of(&Self::SeatsMissing {
+                    voting: 2,
+                    target: 4,
+                }),
+            not_replaced.of(&Self::ZoneFailed {
+                zone: zone(),
+                nodes: vec![NodeId::numbered(3), NodeId::numbered(4)],
+            }),
+            not_replaced.of(&Self::NodeFailed(node("no heartbeat for 70 s"))),
+            not_replaced.of(&Self::NodeUnreachable(node("only its peers reach it"))),
+            not_replaced.of(&Self::NodeUnfit(node("its log lacks a vote"))),
+            not_replaced.of(&Self::NotVoting(node("its votes are missing"))),
+            Policy::INFO
+                .fails_check()
+                .of(&Self::NodesMissing { target: 4 }),
+            Policy::INFO.fails_check().of(&Self::Gateway {
+                state: "Gateway http://10.0.0.1:8545: UNREACHABLE".to_owned(),
+            }),
+            Policy::INFO
+                .fails_strict()
+                .of(&Self::Maintenance { zone: zone() }),
+        ]
+    }
+}
+
+impl fmt::Display for ChainFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Halted(halt) => halt.fmt(f),
+            Self::QuorumLost(QuorumMargin {
+                validators,
+                voting,
+                quorum,
+            }) => write!(
+                f,
+                "{voting} of {validators} validators healthy, too few to finalise blocks (quorum {quorum})"
+            ),
+            Self::MarginUsedUp(QuorumMargin {
+                validators,
+                voting,
+                quorum,
+            }) => write!(
+                f,
+                "one more failure halts the chain: {voting} of {validators} validators are voting (quorum {quorum})"
+            ),
+            Self::NodesMissing { target } => {
+                write!(f, "fewer nodes than the target of {target} are healthy")
+            }
+            Self::SeatsMissing { voting, target } => write!(
+                f,
+                "only {voting} of {target} seats have a voting validator; `plan` in GET /status says what the others wait for"
+            ),
+            Self::Maintenance { zone } => write!(f, "a maintenance has not ended: zone {zone}"),
+            Self::HealingBlocked { why } => write!(f, "healing is blocked: {why}"),
+            Self::UpgradeHalted { why } => write!(
+                f,
+                "an upgrade can neither continue nor roll back ({why}); see `axolotl upgrade status`"
+            ),
+            Self::ZoneFailed { zone, nodes } => write!(
+                f,
+                "zone {zone}: all its nodes have failed: {}",
+                names(nodes, ", ")
+            ),
+            Self::NodeFailed(one)
+            | Self::NodeUnreachable(one)
+            | Self::NodeUnfit(one)
+            | Self::NotVoting(one)
+            | Self::Equivocating(one) => write!(f, "{}: {}", one.node, one.detail),
+            Self::StoreUnavailable { cause } => {
+                write!(f, "a registry replica cannot heal the chain: {cause}")
+            }
+            Self::Gateway { state } => f.write_str(state),
+            Self::CertificateExpired => f.write_str("the gateway's TLS certificate has expired"),
+        }
+    }
+}
+
+/// Returns the faults of the chain as a whole.
+pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
+    let halted = status
+        .readiness
+        .halted
+        .as_deref()
+        .cloned()
+        .map(ChainFault::Halted);
+    let upgrade = status
+        .upgrade
+        .as_ref()
+        .filter(|upgrade| upgrade.phase == UpgradePhase::Halted);
+    let upgrade = upgrade.map(|upgrade| ChainFault::UpgradeHalted {
+        why: upgrade.fault.clone().unwrap_or_default(),
+    });
+    let mut found = Vec::from_iter(halted.iter().chain(&upgrade).map(raise));
+    found.extend(of_seats(status));
+    found.extend(of_spares(status));
+    found.extend(status.maintenance.iter().map(|reserved| {
+        let mut condition = raise(&ChainFault::Maintenance {
+            zone: reserved.zone.clone(),
+        });
+        // Programs for earlier releases look for this code in `failed_checks`.
+        if reserved.phase == MaintenancePhase::Expired {
+            condition.fails = Some(CheckLevel::Check);
+        }
+        condition
+    }));
+    found
+}
+
+fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
+    let target = status.target_nodes;
+    let known = QuorumMargin::of(status);
+    let margin = known.unwrap_or(QuorumMargin {
+        validators: target,
+        voting: 0,
+        quorum: status.quorum,
+    });
+    let is_only_halted = status.readiness.halted.is_some() && margin.has_quorum();
+    if !status.consensus_possible && !is_only_halted {
+        let is_starting = known.is_none() || status.awaits_heartbeats();
+        return vec![raise(&ChainFault::QuorumLost(margin)).quiet_if(is_starting)];
+    }
+    let excused = planned_absences(status)
+        .filter(|node| node.role == Role::Validator)
+        .count();
+    let voting = status.nodes.values().filter(|node| node.voting).count();
+    let faults = [
+        (margin.is_used_up() && margin.voting + excused < margin.validators)
+            .then_some(ChainFault::MarginUsedUp(margin)),
+        (!has_target_nodes(status, |node| status.is_under_maintenance(node)))
+            .then_some(ChainFault::NodesMissing { target }),
+        (voting + excused < target && !mutant!(SeatsNotCounted))
+            .then_some(ChainFault::SeatsMissing { voting, target }),
+    ];
+    faults.iter().flatten().map(raise).collect()
+}
+
+/// Spares that the registry is syncing raise no warning, and are not ready either.
+fn of_spares(status: &StatusResponse) -> Option<HealthCondition> {
+    let SpareStatus {
+        target: wanted,
+        ready,
+    } = status.spares;
+    let excused = planned_absences(status)
+        .filter(|node| node.approved && matches!(node.role, Role::Learner | Role::Standby));
+    let code = Warning::SparesMissing {
+        ready,
+        wanted,
+        managed: true,
+    }
+    .code();
+    let is_news =
+        ready + excused.count() < wanted && status.warnings.iter().all(|one| one.code != code);
+    is_news.then(|| {
+        raise(Notice::new(
+            code,
+            format!("{ready} of {wanted} spares ready"),
+        ))
+        .quiet_if(true)
+    })
+}
+
+/// Returns the faults of zones and nodes.
+pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
+    let lost = lost_zones(status);
+    let mut found = Vec::from_iter(lost.iter().map(|(zone, nodes)| {
+        raise(&ChainFault::ZoneFailed {
+            zone: (*zone).clone(),
+            nodes: nodes.iter().map(|node| node.id.clone()).collect(),
+        })
+    }));
+    let is_single = |node: &&NodeStatus| {
+        node.state != NodeState::Failed
+            || node
+                .zone
+                .as_ref()
+                .is_none_or(|zone| !lost.contains_key(zone))
+    };
+    for node in status
+        .nodes
+        .values()
+        .filter(is_single)
+        .filter(|node| !status.is_under_maintenance(&node.id))
+    {
+        let about = |detail: &str| NodeDetail {
+            node: node.id.clone(),
+            detail: detail.to_owned(),
+        };
+        let state = about(node.detail.as_deref().unwrap_or("no further detail"));
+        let of_state = match node.state {
+            NodeState::Failed => Some(ChainFault::NodeFailed(state)),
+            NodeState::Unreachable => Some(ChainFault::NodeUnreachable(state)),
+            NodeState::Unfit => Some(ChainFault::NodeUnfit(state)),
+            _ => None,
+        };
+        let of_symptom = node.symptom.as_ref().map(|symptom| match symptom.code {
+            SymptomCode::Equivocating => ChainFault::Equivocating(about(&symptom.text)),
+            SymptomCode::NotVoting => ChainFault::NotVoting(about(&symptom.text)),
+        });
+        found.extend(
+            of_state
+                .iter()
+                .chain(&of_symptom)
+                .map(|fault| HealthCondition {
+                    node: Some(node.id.clone()),
+                    ..raise(fault)
+                }),
+        );
+    }
+    found
+}
+
+/// Returns the zones of which several nodes have failed and none is left, with these nodes: one cause, and one alert.
+fn lost_zones(status: &StatusResponse) -> BTreeMap<&Zone, Vec<&NodeStatus>> {
+    let mut zones = BTreeMap::<&Zone, Vec<&NodeStatus>>::new();
+    let nodes = status.nodes.values();
+    for node in nodes
+        .filter(|node| node.state != NodeState::Stopped && !status.is_under_maintenance(&node.id))
+    {
+        if let Some(zone) = &node.zone {
+            zones.entry(zone).or_default().push(node);
+        }
+    }
+    let has_failed = |node: &&NodeStatus| node.state == NodeState::Failed;
+    zones.retain(|_, nodes| nodes.len() > 1 && nodes.iter().all(has_failed));
+    zones
+}

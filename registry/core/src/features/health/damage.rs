@@ -1,0 +1,76 @@
+//! Warnings about disks, clocks and certificates.
+
+use axolotl_common::{NodeId, registry_api::Heartbeat};
+
+use super::warnings::Warning;
+use crate::{
+    kernel::{
+        nodes::Node, recovery::Recovery, state::State, witnesses::certificates::Contradiction,
+    },
+    types::{effect::Moment, text::rfc3339},
+};
+
+/// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
+const MAX_AHEAD_S: u64 = 20;
+
+/// Returns the warnings that hold now.
+pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Warning> {
+    // Others need only the join token, and must not be able to page anybody.
+    let nodes = state
+        .nodes
+        .all()
+        .values()
+        .filter(|node| state.is_trusted(&node.record));
+    let is_recent = |node: &&Node| {
+        node.live
+            .heard
+            .is_some_and(|heard| at.now < heard + state.rules.timings.unhealthy_after)
+    };
+    let forked = nodes.clone().filter(is_recent).filter(|node| {
+        state.certificates.contradiction(&node.record.public_key) == Some(Contradiction::Fork)
+    });
+    let forked: Vec<NodeId> = forked.map(|node| node.record.label.clone()).collect();
+    let beats = nodes.filter_map(|node| node.live.beat.as_ref());
+    let beats: Vec<&Heartbeat> = beats
+        .filter(|(heard, _)| at.now < *heard + state.rules.timings.unhealthy_after)
+        .map(|(_, beat)| beat)
+        .collect();
+    let with_damage = |is_repaired: bool| -> Vec<NodeId> {
+        let found = beats.iter().filter(|beat| {
+            beat.damage
+                .is_some_and(|damage| damage.block.is_none() == is_repaired)
+        });
+        found.map(|beat| beat.node_id.clone()).collect()
+    };
+    let lowest = beats.iter().filter_map(|beat| beat.damage?.block).min();
+    let repaired = with_damage(true);
+    let timestamp = beats
+        .iter()
+        .filter_map(|beat| beat.timestamp)
+        .max()
+        .unwrap_or(0);
+    let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
+    let expiring = beats
+        .iter()
+        .filter_map(|beat| Some((beat.tls_expiry?, &beat.node_id)));
+    let ledger = &recovery.memory().ledger;
+    let warnings = [
+        (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
+        lowest.map(|block| Warning::BlocksDamaged {
+            nodes: with_damage(false),
+            platform: state.rules.platform,
+            block,
+        }),
+        (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),
+        (seconds > MAX_AHEAD_S).then_some(Warning::HeadInFuture { seconds }),
+        expiring
+            .clone()
+            .min()
+            .map(|(end, _)| Warning::CertificateExpiring {
+                nodes: expiring.map(|(_, node)| node.clone()).collect(),
+                time: rfc3339(end.saturating_mul(1_000)),
+            }),
+        ledger.lost_writes.then_some(Warning::StoreLostWrites),
+    ];
+    warnings.into_iter().flatten().collect()
+}

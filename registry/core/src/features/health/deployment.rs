@@ -1,0 +1,97 @@
+//! The input of [`crate::features::health::readiness`].
+
+use std::collections::BTreeSet;
+
+use axolotl_common::Zone;
+
+use super::readiness::{Deployment, Replicated};
+use crate::{
+    Now,
+    features::history::full_copies,
+    kernel::{
+        observe::{fences, snapshot},
+        planner::permits::{Brake, Permits},
+        recovery::Recovery,
+        state::State,
+    },
+    types::replicas::{ControlPlane, MemberHealth},
+};
+
+/// Returns the deployment; `None` before the genesis. `faults` are the brakes that the shell applies by itself.
+pub(crate) fn deployment<'a>(
+    state: &'a State,
+    recovery: &'a Recovery,
+    control: &ControlPlane,
+    faults: impl Iterator<Item = Brake>,
+    now: Now,
+) -> Option<Deployment<'a>> {
+    let mut observed = snapshot::observe(state, now, fences::fence(state, recovery, now));
+    observed.brakes.splice(..0, faults);
+    let copies = full_copies::complete(state, &state.verdicts(now));
+    let copies = copies.iter().map(|(node, _)| {
+        (
+            node.record.label.clone(),
+            state.failure_domain(&node.record),
+        )
+    });
+    Some(Deployment {
+        seen: snapshot::seen_with(state, &observed, now, None)?,
+        permits: Permits::of(&snapshot::desired(state), &observed, now),
+        observed,
+        recovery,
+        registry: registry(state, control),
+        store: store(state, control),
+        full_copies: copies.collect(),
+    })
+}
+
+fn registry(state: &State, control: &ControlPlane) -> Replicated {
+    let mut zones: Vec<_> = control
+        .replicas
+        .iter()
+        .map(|replica| zone_at(state, &replica.url))
+        .collect();
+    if zones.is_empty() {
+        zones.push(None);
+    }
+    Replicated { zones, needed: 1 }
+}
+
+fn store(state: &State, control: &ControlPlane) -> Replicated {
+    if control.store.is_empty() {
+        let needed = usize::from(!control.replicas.is_empty());
+        return Replicated {
+            zones: vec![None],
+            needed,
+        };
+    }
+    let voters = control.store.iter().filter(|member| member.votes);
+    let zones = voters.clone().filter_map(|member| match member.health {
+        MemberHealth::Up => Some(zone_at(state, &member.url)),
+        MemberHealth::Unknown => Some(None),
+        MemberHealth::Down { .. } => None,
+    });
+    Replicated {
+        zones: zones.collect(),
+        needed: voters.count() / 2 + 1,
+    }
+}
+
+/// Returns the zone of a URL's host, if the trusted nodes on that host agree on one.
+pub(crate) fn zone_at(state: &State, url: &str) -> Option<Zone> {
+    let authority = url.split('/').nth(2)?;
+    let host = match authority.strip_prefix('[') {
+        Some(literal) => literal.split(']').next()?,
+        None => authority.split(':').next()?,
+    };
+    let records = state.nodes.all().values().map(|node| &node.record);
+    let there = records.filter(|record| {
+        record.leaving.is_none()
+            && state.is_trusted(record)
+            && record.hosts().any(|own| own.eq_ignore_ascii_case(host))
+    });
+    let mut zones: BTreeSet<Zone> = there
+        .filter_map(|record| state.failure_domain(record))
+        .collect();
+    zones.pop_first().filter(|_| zones.is_empty())
+}

@@ -1,0 +1,204 @@
+//! A halt in `/status`, with its most likely cause.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::{
+    NodeId, Zone,
+    registry_api::{Coded, Halt, NodeState, Notice},
+};
+
+use super::readiness::Deployment;
+use crate::{
+    Now,
+    kernel::{
+        fleet::lifecycle::Starter,
+        planner::{
+            observed::{Condition, Seat},
+            permits::Brake,
+        },
+        recovery::Advice,
+        state::State,
+    },
+    types::{reason::Reason, remedy::Remedy},
+};
+
+/// Why a validator does not vote, as far as its remedy differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ailment {
+    FullDisk,
+    Hung,
+    Crashing,
+    Stopped,
+    Silent,
+    Starting,
+}
+
+/// Returns the halt, if there is one.
+pub(crate) fn shown(state: &State, deployment: &Deployment<'_>, now: Now) -> Option<Box<Halt>> {
+    let mut halt = state.progress.halt()?;
+    halt.advice = Some(advice(state, deployment, now));
+    Some(Box::new(halt))
+}
+
+fn advice(state: &State, deployment: &Deployment<'_>, now: Now) -> Notice {
+    let recovery = deployment.recovery.shown();
+    let of_recovery = recovery.and_then(|shown| {
+        let advice = shown.advice.as_ref()?;
+        Some(Notice::new(
+            &advice.code,
+            format!("{}; {advice}", shown.summary),
+        ))
+    });
+    // These two say only that validators are missing, and not why.
+    let is_specific = |advice: &Notice| {
+        [
+            Advice::BringBack {
+                platform: state.rules.platform,
+            },
+            Advice::AddNodes,
+        ]
+        .iter()
+        .all(|general| general.code() != advice.code)
+    };
+    let brake = deployment.permits.brakes().iter().find(|brake| {
+        matches!(
+            brake,
+            Brake::ShutDown | Brake::RuntimeDown { .. } | Brake::SignerDown { .. }
+        )
+    });
+    match (remedy(state, deployment, now), of_recovery, brake) {
+        (.., Some(brake @ Brake::ShutDown)) => brake.into(),
+        (_, Some(advice), _) if is_specific(&advice) => advice,
+        (Remedy::CheckNetwork, Some(advice), _) => advice,
+        (Remedy::CheckNetwork, _, Some(brake @ Brake::SignerDown { .. }))
+            if deployment.observed.recovering.is_some() =>
+        {
+            brake.into()
+        }
+        (
+            Remedy::StartNodes { .. } | Remedy::ChangeRelease { .. } | Remedy::AwaitNodes { .. },
+            _,
+            Some(brake @ Brake::RuntimeDown { .. }),
+        ) => brake.into(),
+        (remedy, ..) => Notice::from(&remedy),
+    }
+}
+
+fn remedy(state: &State, deployment: &Deployment<'_>, now: Now) -> Remedy {
+    let (observed, verdicts) = (&deployment.observed, state.verdicts(now));
+    let label = |seat: &Seat| {
+        state
+            .nodes
+            .labels()
+            .get(&seat.member.public_key)
+            .unwrap_or(&seat.member.node_id)
+            .clone()
+    };
+    let with = |wanted: Ailment| -> Option<Vec<&Seat>> {
+        let reason = |seat| verdicts.get(&label(seat))?.reason.as_ref();
+        let seats = observed
+            .seats
+            .iter()
+            .filter(|seat| ailment(state, seat, reason(*seat)) == Some(wanted));
+        Some(Vec::from_iter(seats)).filter(|seats| !seats.is_empty())
+    };
+    let nodes =
+        |wanted| -> Option<Vec<NodeId>> { Some(with(wanted)?.into_iter().map(label).collect()) };
+    // A registry that hears no node at all may be at fault itself.
+    let hears_any = verdicts
+        .values()
+        .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped));
+    let is_off = |zone: &Zone| {
+        let has_replica = deployment
+            .registry
+            .zones
+            .iter()
+            .flatten()
+            .any(|own| own == zone);
+        hears_any
+            && !has_replica
+            && state.nodes.all().iter().all(|(label, node)| {
+                state.failure_domain(&node.record).as_ref() != Some(zone)
+                    || verdicts.get(label).is_none_or(|verdict| {
+                        matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
+                    })
+            })
+    };
+    // A registry that hears no running validator takes itself for cut off, and starts nothing.
+    let may_start = !observed.is_isolated(now) || with(Ailment::Silent).is_none();
+    if let Some(seats) = with(Ailment::FullDisk) {
+        let places = seats.into_iter().map(|seat| {
+            seat.zone
+                .as_ref()
+                .map_or_else(|| label(seat).to_string(), Zone::to_string)
+        });
+        Remedy::FreeSpace {
+            places: BTreeSet::from_iter(places).into_iter().collect(),
+        }
+    } else if let Some(nodes) = nodes(Ailment::Hung) {
+        Remedy::CheckDisks { nodes }
+    } else if let Some(nodes) = nodes(Ailment::Crashing).filter(|_| may_start) {
+        Remedy::ChangeRelease { nodes }
+    } else if let Some(nodes) = nodes(Ailment::Stopped).filter(|_| may_start) {
+        Remedy::StartNodes { nodes }
+    } else if let Some(seats) = with(Ailment::Silent) {
+        let running = observed.seats.len() - seats.len();
+        let silent = seats
+            .into_iter()
+            .map(|seat| (label(seat), seat.zone.clone().filter(is_off)));
+        // Without blocks, a quorum that only says that it votes is none.
+        Remedy::for_silent(
+            silent.collect(),
+            observed.quorum_now().saturating_sub(running).max(1),
+        )
+    } else if let Some(nodes) = nodes(Ailment::Starting) {
+        Remedy::AwaitNodes { nodes }
+    } else {
+        Remedy::CheckNetwork
+    }
+}
+
+/// `reason` is that of the node's verdict, which no upgrade or maintenance excuses.
+fn ailment(state: &State, seat: &Seat, reason: Option<&Reason>) -> Option<Ailment> {
+    let node = state.nodes.by_key(&seat.member.public_key);
+    // Between its crashes, such a validator sends heartbeats and counts as healthy.
+    if node.is_some_and(|node| state.has_full_disk(node)) {
+        return Some(Ailment::FullDisk);
+    }
+    let (Condition::Failed { why, .. } | Condition::Waiting { why, .. }) = &seat.condition else {
+        return reason
+            .filter(|_| !seat.condition.votes())
+            .map(|_| Ailment::Silent);
+    };
+
+    let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
+    Some(match (why, reason.unwrap_or(why)) {
+        (
+            Reason::Vacant
+            | Reason::RevokedByOwner
+            | Reason::KeyReplaced { .. }
+            | Reason::Unfit { .. },
+            _,
+        ) => return None,
+        (_, Reason::Exited { how, .. }) if how.is_disk_full() => Ailment::FullDisk,
+        (_, Reason::Hung) => Ailment::Hung,
+        _ if seat.running == Some(false)
+            && managed.is_some_and(|managed| managed.starter() == Starter::Operator) =>
+        {
+            Ailment::Stopped
+        }
+        (
+            _,
+            Reason::Silent { .. }
+            | Reason::Unregistered
+            | Reason::NoContainer
+            | Reason::Stopped { .. },
+        ) => Ailment::Silent,
+        (Reason::CrashLoop, _) | (_, Reason::Exited { .. }) => Ailment::Crashing,
+        (Reason::Syncing, _) => Ailment::Starting,
+        _ => reason.map(|_| Ailment::Starting)?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

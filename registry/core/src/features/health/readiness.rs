@@ -1,0 +1,328 @@
+//! Readiness: if these nodes or this zone vanished now, would the chain continue, recover by itself, or need a person, and why?
+//!
+//! [`Deployment::without`] has no rules of its own. It asks the planner's table what is permitted and how much room there is, and
+//! has the recovery rehearse on the nodes that would be left. What it cannot know, it reports as a [`Risk`] beside its answer.
+
+use std::{collections::BTreeSet, fmt};
+
+use axolotl_common::{
+    Height, Member, NodeId, PublicKey, VolumeId, Zone,
+    registry_api::{Notice, ZoneLoss},
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use crate::kernel::{
+    planner::{
+        is_victim,
+        observed::{Candidate, Observed, Seat, Stage},
+        permits::{Brake, Operation, Permits},
+    },
+    recovery::{Facts, Recovery, Seen, Summary},
+};
+
+/// What vanishes.
+#[derive(Clone, Copy, Debug)]
+pub enum Outage<'a> {
+    /// These nodes, but not their machines.
+    Nodes(&'a [NodeId]),
+    /// Everything in a zone; `None` stands for the nodes that have none.
+    Zone(Option<&'a Zone>),
+}
+
+impl Outage<'_> {
+    fn hits(self, node: &NodeId, zone: Option<&Zone>) -> bool {
+        match self {
+            Self::Nodes(nodes) => nodes.contains(node),
+            Self::Zone(lost) => lost == zone,
+        }
+    }
+
+    fn hits_seat(self, seat: &Seat) -> bool {
+        self.hits(&seat.member.node_id, seat.zone.as_ref())
+    }
+}
+
+/// What an outage would cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forecast {
+    /// Whether the chain continues, recovers, or needs a person.
+    pub loss: ZoneLoss,
+    /// Validators that would still vote.
+    pub voting: usize,
+    /// Why a person would be needed, and what is unknown.
+    pub risks: Vec<Risk>,
+}
+
+/// What stands, or may stand, in the way of healing after an outage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Risk {
+    /// Blocks continue, but seats stay empty.
+    SeatsUnfilled {
+        /// Seats for which no node is left, and none can be started.
+        seats: usize,
+    },
+    /// Every replica of the registry is in the zone.
+    RegistryLost,
+    /// Too few members of etcd are outside the zone.
+    StoreQuorumLost,
+    /// No registry is known to run outside the zone.
+    RegistryZoneUnknown,
+    /// No majority of etcd is known to run outside the zone.
+    StoreZoneUnknown,
+    /// Every node that keeps all blocks is lost.
+    FullCopiesLost,
+    /// The registry would not act. The brake provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Refused(Brake),
+    /// The recovery would wait. Its summary provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Recovery(Summary),
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SeatsUnfilled { seats } => write!(
+                f,
+                "no replacement would be available for {seats} of the seats"
+            ),
+            Self::RegistryLost => f.write_str("no registry replica would be left"),
+            Self::StoreQuorumLost => f.write_str("etcd would lose its quorum"),
+            Self::RegistryZoneUnknown => {
+                f.write_str("this needs a registry outside the zone, and where it runs is unknown")
+            }
+            Self::StoreZoneUnknown => f.write_str(
+                "this needs a majority of etcd outside the zone, and where it runs is unknown",
+            ),
+            Self::FullCopiesLost => f.write_str("no full copy of the older blocks would be left"),
+            Self::Refused(brake) => brake.fmt(f),
+            Self::Recovery(summary) => summary.fmt(f),
+        }
+    }
+}
+
+impl Forecast {
+    /// Returns the risks as the status shows them.
+    pub fn reasons(&self) -> Vec<Notice> {
+        self.risks.iter().map(Notice::from).collect()
+    }
+}
+
+/// The processes of a service that healing depends on.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Replicated {
+    /// The zone of each one that is healthy; `None` where it is unknown.
+    pub(crate) zones: Vec<Option<Zone>>,
+    /// How many the service needs.
+    pub(crate) needed: usize,
+}
+
+impl Replicated {
+    /// Returns whether the service survives; `None` if that depends on an unknown zone.
+    fn survives(&self, outage: Outage<'_>) -> Option<bool> {
+        let Outage::Zone(lost) = outage else {
+            return Some(true);
+        };
+        let outside = self
+            .zones
+            .iter()
+            .flatten()
+            .filter(|zone| Some(*zone) != lost)
+            .count();
+        let unknown = self.zones.iter().filter(|zone| zone.is_none()).count();
+        if outside >= self.needed {
+            return Some(true);
+        }
+        (outside + unknown < self.needed).then_some(false)
+    }
+}
+
+/// Everything that healing depends on, at one moment.
+pub struct Deployment<'a> {
+    pub(crate) observed: Observed,
+    pub(crate) permits: Permits,
+    pub(crate) seen: Seen<'a>,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) registry: Replicated,
+    pub(crate) store: Replicated,
+    /// The complete full copies, with their zones.
+    pub(crate) full_copies: Vec<(NodeId, Option<Zone>)>,
+}
+
+impl Deployment<'_> {
+    /// Returns what an outage would cause.
+    pub fn without(&self, outage: Outage<'_>) -> Forecast {
+        let left = self
+            .observed
+            .seats
+            .iter()
+            .filter(|seat| !outage.hits_seat(seat));
+        let voting = left.filter(|seat| seat.condition.votes()).count();
+        let (loss, mut risks) = if self.seen.awaits_heartbeats {
+            (
+                ZoneLoss::Stop,
+                vec![Risk::Recovery(Summary::AwaitingHeartbeats)],
+            )
+        } else if voting >= self.observed.quorum_now() {
+            let obstacle = self.obstacle(Operation::ChangeValidators, outage);
+            (
+                ZoneLoss::Replacement,
+                Vec::from_iter(obstacle.or_else(|| self.unfilled(outage))),
+            )
+        } else {
+            match self
+                .obstacle(Operation::Recover, outage)
+                .or_else(|| self.unrecovered(outage))
+            {
+                Some(risk) => (ZoneLoss::Stop, vec![risk]),
+                None => (ZoneLoss::Recovery, self.unknowns(outage)),
+            }
+        };
+        let is_lost = |(node, zone): &(NodeId, Option<Zone>)| outage.hits(node, zone.as_ref());
+        if !self.full_copies.is_empty() && self.full_copies.iter().all(is_lost) {
+            risks.push(Risk::FullCopiesLost);
+        }
+        Forecast {
+            loss,
+            voting,
+            risks,
+        }
+    }
+
+    /// Returns why no registry would perform an operation.
+    fn obstacle(&self, operation: Operation, outage: Outage<'_>) -> Option<Risk> {
+        if self.registry.survives(outage) == Some(false) {
+            return Some(Risk::RegistryLost);
+        }
+        if self.store.survives(outage) == Some(false) {
+            return Some(Risk::StoreQuorumLost);
+        }
+        self.permits
+            .lasting_refusal(operation)
+            .cloned()
+            .map(Risk::Refused)
+    }
+
+    fn unknowns(&self, outage: Outage<'_>) -> Vec<Risk> {
+        let services = [
+            (&self.registry, Risk::RegistryZoneUnknown),
+            (&self.store, Risk::StoreZoneUnknown),
+        ];
+        let unknown = services
+            .into_iter()
+            .filter(|(service, _)| service.survives(outage).is_none());
+        unknown.map(|(_, risk)| risk).collect()
+    }
+
+    /// Returns the surviving spares. One that is not ready counts only if the runtime can replace it, should it never be.
+    fn spares(&self, outage: Outage<'_>) -> Vec<&Candidate> {
+        let starts_nodes = self.starts_nodes(outage);
+        let counts = |one: &&Candidate| {
+            !outage.hits(&one.label, one.zone.as_ref())
+                && (one.stage == Stage::Ready || (starts_nodes && one.instance.is_some()))
+        };
+        self.observed.candidates.iter().filter(counts).collect()
+    }
+
+    /// Whether the runtime would still start nodes for seats.
+    fn starts_nodes(&self, outage: Outage<'_>) -> bool {
+        let observed = &self.observed;
+        let has_machine = match outage {
+            Outage::Nodes(_) => true,
+            Outage::Zone(lost) => {
+                let mut managed = observed.seats.iter().filter(|seat| seat.instance.is_some());
+                observed.rules.zones.iter().any(|zone| Some(zone) != lost)
+                    || managed.any(|seat| !outage.hits_seat(seat))
+            }
+        };
+        has_machine
+            && observed.owners.is_none()
+            && self
+                .permits
+                .lasting_refusal(Operation::AddValidator)
+                .is_none()
+    }
+
+    /// Returns how many nodes the runtime would add. Lost ones still count towards `MAX_NODES`, as they do while they are silent.
+    pub(crate) fn additions(&self, outage: Outage<'_>) -> usize {
+        if self.starts_nodes(outage) {
+            self.observed.room(true)
+        } else {
+            0
+        }
+    }
+
+    /// Returns the seats that would stay empty while the quorum holds.
+    fn unfilled(&self, outage: Outage<'_>) -> Option<Risk> {
+        // Seats pass one at a time, and each replaced node makes room for the next.
+        if self.additions(outage) > 0 {
+            return None;
+        }
+        let (observed, mut spares) = (&self.observed, self.spares(outage));
+        let mut seats = 0;
+        for seat in observed
+            .seats
+            .iter()
+            .filter(|seat| outage.hits_seat(seat) || is_victim(seat))
+        {
+            match spares
+                .iter()
+                .position(|spare| observed.may_take(spare, seat))
+            {
+                Some(taken) => _ = spares.remove(taken),
+                None => seats += 1,
+            }
+        }
+        (seats > 0).then_some(Risk::SeatsUnfilled { seats })
+    }
+
+    /// Returns what a recovery would wait for.
+    fn unrecovered(&self, outage: Outage<'_>) -> Option<Risk> {
+        let (ready, joining): (Vec<_>, Vec<_>) = self
+            .spares(outage)
+            .into_iter()
+            .partition(|spare| spare.stage == Stage::Ready);
+        let seats = &self.observed.seats;
+        let validators = seats
+            .iter()
+            .filter(|seat| !outage.hits_seat(seat))
+            .map(|seat| &seat.member);
+        let left = validators.chain(ready.iter().filter_map(|spare| spare.member.as_ref()));
+        let left: BTreeSet<PublicKey> = left.map(|member| member.public_key).collect();
+        let mut seen = self.seen.clone();
+        seen.nodes.retain(|key, _| left.contains(key));
+        let added = (joining.len() + self.additions(outage)).min(seats.len());
+        let added = (0..added as u64).map(future_node);
+        seen.nodes
+            .extend(added.map(|facts| (facts.member.public_key, facts)));
+        self.recovery.rehearse(&seen).map(Risk::Recovery)
+    }
+}
+
+/// Returns a node that the runtime has yet to start, as it will be once it has caught up.
+fn future_node(index: u64) -> Facts {
+    let mut key = [0; 32];
+    key[..8].copy_from_slice(&index.to_le_bytes());
+    Facts {
+        member: Member {
+            node_id: NodeId::numbered(0),
+            public_key: PublicKey(key),
+            volume_id: VolumeId([0; 16]),
+        },
+        stream: 1,
+        heard: true,
+        live: true,
+        candidate: true,
+        revoked: false,
+        level: true,
+        height: Height(0),
+    }
+}
+
+#[cfg(test)]
+mod tests;

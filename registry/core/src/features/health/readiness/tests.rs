@@ -1,0 +1,239 @@
+//! What the status says about the next failure.
+
+use axolotl_common::{
+    FaultModel, QuorumRule,
+    registry_api::{
+        Notice, ReplicaStatus, STORE_DEGRADED, StatusResponse, ZONE_AT_RISK,
+        ZoneLoss::{self, Recovery, Replacement, Stop},
+    },
+};
+use proptest::prelude::*;
+
+use crate::{
+    Now,
+    inputs::{
+        Core,
+        tests::{
+            cluster::disk,
+            hand_started::{Site, label},
+        },
+    },
+    types::{
+        plan::{Action, SeatChange},
+        replicas::{ControlPlane, MemberHealth, StoreMember},
+        rules::Rules,
+    },
+};
+
+fn codes(notices: &[Notice]) -> Vec<&str> {
+    notices.iter().map(|notice| notice.code.as_str()).collect()
+}
+
+fn losses(status: &StatusResponse) -> Vec<ZoneLoss> {
+    status
+        .zones
+        .iter()
+        .flat_map(|all| &all.zones)
+        .map(|zone| zone.loss)
+        .collect()
+}
+
+fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusResponse {
+    let rules = Rules {
+        trust,
+        ..Rules::for_validators(validators.len())
+    };
+    Site::start(&mut disk(), rules, &[validators, spares].concat()).status()
+}
+
+#[test]
+fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
+    let table: [(&[u8], &[u8], &[ZoneLoss]); 10] = [
+        (&[1, 2, 3, 4], &[], &[Replacement; 4]),
+        (
+            &[1, 1, 2, 3],
+            &[2, 3],
+            &[Recovery, Replacement, Replacement],
+        ),
+        (&[1, 1, 2, 3], &[2], &[Stop, Replacement, Replacement]),
+        (&[1, 1, 2, 3], &[1, 2], &[Stop, Replacement, Replacement]),
+        (&[1, 1, 2, 2], &[1, 1, 2, 2], &[Recovery; 2]),
+        (&[1, 1, 1, 2], &[2, 2, 2], &[Stop, Replacement]),
+        (&[1, 1, 1, 1], &[2], &[Stop]),
+        (&[1, 2, 3], &[3], &[Recovery, Recovery, Stop]),
+        (&[1, 1, 2, 2, 3, 3, 4], &[], &[Replacement; 4]),
+        (
+            &[1, 1, 1, 2, 2, 3, 3],
+            &[2, 3, 3],
+            &[Recovery, Replacement, Replacement],
+        ),
+    ];
+    for (validators, spares, expected) in table {
+        let status = status_of(validators, spares, FaultModel::Crash);
+        assert_eq!(losses(&status), expected, "{validators:?} {spares:?}");
+        assert_eq!(
+            codes(&status.warnings).contains(&ZONE_AT_RISK),
+            expected.contains(&Stop)
+        );
+        assert_eq!(status.readiness.blocked, []);
+    }
+    assert_eq!(
+        losses(&status_of(&[1, 1, 2, 3], &[2, 3], FaultModel::Byzantine))[0],
+        Stop
+    );
+    assert_eq!(
+        status_of(&[1; 4], &[1], FaultModel::Crash).warnings,
+        [],
+        "one machine is no choice of a place"
+    );
+}
+
+#[test]
+fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
+    let mut disk = disk();
+    let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4]);
+    assert_eq!(
+        codes(&site.status().readiness.losses[0].reasons),
+        ["seats_unfilled"]
+    );
+    site.running.remove(&1);
+    site.pass(20);
+    let status = site.status();
+    assert_eq!(losses(&status), [Replacement, Stop, Stop, Stop]);
+    assert_eq!(codes(&status.readiness.blocked), ["others"]);
+    assert_eq!(status.zones.unwrap().tolerated, 0);
+}
+
+#[test]
+fn replicas_and_etcd_members_are_placed_by_their_hosts() {
+    let mut disk = disk();
+    let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 1, 2, 3, 2, 3]);
+    // Machines of the replicas and of etcd; machine 9 has no node, and the member on machine 0 is down.
+    let table: [(&[u8], &[u8], ZoneLoss, &str); 6] = [
+        (&[], &[], Recovery, "registry_zone_unknown"),
+        (&[1, 2], &[1, 2, 3], Recovery, ""),
+        (&[1, 1], &[1, 2, 3], Stop, "registry_lost"),
+        (&[1, 2], &[1, 1, 3], Stop, "store_quorum_lost"),
+        (&[1, 2], &[1, 2, 0], Stop, "store_quorum_lost"),
+        (&[1, 2], &[9, 9, 9], Recovery, "store_zone_unknown"),
+    ];
+    for (replicas, store, loss, reason) in table {
+        let url = |machine: &u8| format!("https://m{machine}:9443/");
+        let member = |machine: &u8| StoreMember {
+            name: machine.to_string(),
+            url: url(machine),
+            votes: true,
+            health: if *machine == 0 {
+                MemberHealth::Down {
+                    cause: String::new(),
+                }
+            } else {
+                MemberHealth::Up
+            },
+        };
+        site.core().note_control_plane(ControlPlane {
+            replicas: replicas
+                .iter()
+                .map(|machine| ReplicaStatus {
+                    url: url(machine),
+                    active: false,
+                })
+                .collect(),
+            store: store.iter().map(member).collect(),
+            probed_at: Now::ZERO,
+        });
+        let status = site.status();
+        assert_eq!(
+            codes(&status.warnings).contains(&STORE_DEGRADED),
+            store.contains(&0)
+        );
+        let first = &status.zones.unwrap().zones[0];
+        assert_eq!(
+            (first.loss, codes(&first.reasons).concat()),
+            (loss, reason.to_owned()),
+            "{replicas:?} {store:?}"
+        );
+    }
+}
+
+#[test]
+fn a_registry_that_would_not_act_promises_no_recovery() {
+    type Fault = fn(&mut Site<'_>);
+    let table: [(Fault, &str); 2] = [
+        (|site| drop(site.input(Core::shut_down)), "shut_down"),
+        (
+            |site| site.core().set_signing_fault(Some(Notice::default())),
+            "signer_down",
+        ),
+    ];
+    for (fault, code) in table {
+        let mut disk = disk();
+        let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 1, 2, 3, 2, 3]);
+        fault(&mut site);
+        let status = site.status();
+        assert_eq!(
+            (losses(&status)[0], codes(&status.readiness.blocked)),
+            (Stop, vec![code])
+        );
+        assert_eq!(status.readiness.refused["recover"].code, code);
+    }
+}
+
+#[test]
+fn a_restarted_registry_waits_for_heartbeats_before_it_reports_a_lost_quorum() {
+    let mut disk = disk();
+    let mut site =
+        Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4]).restart_registry();
+    site.running.clear();
+    for expected in [true, true, true, false] {
+        let status = site.status();
+        assert_eq!(
+            (
+                status.awaits_heartbeats(),
+                status.readiness.blocked.is_empty()
+            ),
+            (expected, expected),
+            "{:?}",
+            status.recovery
+        );
+        site.pass(5);
+    }
+}
+
+#[test]
+fn a_hand_started_spare_takes_a_seat_from_the_fullest_machine() {
+    for spare_nodes in [0, 1] {
+        let mut disk = disk();
+        let mut site = Site::start(
+            &mut disk,
+            Rules {
+                spare_nodes,
+                ..Rules::for_validators(4)
+            },
+            &[1, 2, 3, 1, 4],
+        );
+        let (node, by) = (label(4), label(5));
+        let actions = site.input(Core::plan).actions;
+        assert!(
+            matches!(&actions[..], [Action::Propose { why, .. }] if *why == SeatChange::Moved { node, by }),
+            "{actions:?}"
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// Whichever zones fail, as many as are tolerated leave a quorum, and of one more some choice does not.
+    #[test]
+    fn so_many_zones_may_fail_whichever_they_are(machines in prop::collection::vec(0..7u8, 1..11)) {
+        let zones = status_of(&machines, &[], FaultModel::Crash).zones.unwrap();
+        let quorum = QuorumRule::Byzantine.quorum(machines.len());
+        let keeps_quorum = |lost: u32| machines.iter().filter(|machine| lost & (1 << **machine) == 0).count() >= quorum;
+        let all_keep_it = |count: usize| (0..1u32 << 7).filter(|lost| lost.count_ones() as usize == count).all(keeps_quorum);
+        prop_assert!(all_keep_it(zones.tolerated) && !all_keep_it(zones.tolerated + 1));
+        for zone in zones.zones {
+            prop_assert_eq!(machines.len() - zone.validators.len() >= quorum, zone.loss == Replacement);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Readiness and zones in `/status`.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use axolotl_common::{
+    NodeId, Zone,
+    registry_api::{NodeLoss, Notice, Readiness, RecoveryPhase, ZoneLoss, ZoneStatus, ZonesStatus},
+};
+use strum::VariantArray;
+
+use super::{
+    halt,
+    readiness::{Deployment, Outage},
+    warnings::Warning,
+};
+use crate::{
+    Now,
+    kernel::{
+        planner::{
+            is_victim,
+            permits::{Brake, Operation},
+        },
+        state::State,
+    },
+    types::plan::{Plan, Waiting},
+    views::proposals,
+};
+
+/// Returns the table of permitted actions, and what the loss of validators would cause.
+pub(crate) fn readiness(
+    state: &State,
+    deployment: &Deployment<'_>,
+    plan: &Plan,
+    now: Now,
+) -> Readiness {
+    let refused = Operation::VARIANTS.iter().filter_map(|operation| {
+        let brake = deployment.permits.refusal(*operation)?;
+        Some((<&str>::from(operation).to_owned(), Notice::from(brake)))
+    });
+    Readiness {
+        halted: halt::shown(state, deployment, now),
+        lagging: proposals::lagging(state, now),
+        blocked: blocked(deployment, plan),
+        refused: refused.collect(),
+        losses: losses(deployment),
+    }
+}
+
+/// Returns why healing is off, or why a healing that is due waits for a person.
+fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
+    let brakes = deployment.permits.brakes().iter();
+    // Without a runtime, spares still take seats.
+    let brakes = brakes.filter(|brake| !brake.is_passing() && **brake != Brake::NoRuntime);
+    let is_due = deployment.observed.seats.iter().any(is_victim);
+    let stuck = plan.waiting.iter().filter(|waiting| match waiting {
+        Waiting::Others { .. } | Waiting::Room { .. } | Waiting::Contact { .. } => is_due,
+        Waiting::AllStopped => true,
+        other => other.is_alert(),
+    });
+    let mut blocked: Vec<Notice> = brakes
+        .map(Notice::from)
+        .chain(stuck.map(Notice::from))
+        .collect();
+    if let Some(shown) = deployment.recovery.shown()
+        && shown.phase == RecoveryPhase::Waiting
+        && !blocked.contains(&shown.summary)
+    {
+        blocked.push(shown.summary.clone());
+    }
+    blocked
+}
+
+fn losses(deployment: &Deployment<'_>) -> Vec<NodeLoss> {
+    let observed = &deployment.observed;
+    let Some(margin) = observed.voting().checked_sub(observed.quorum_now()) else {
+        return Vec::new();
+    };
+    let loss_of = |nodes: Vec<NodeId>| {
+        let forecast = deployment.without(Outage::Nodes(&nodes));
+        NodeLoss {
+            nodes,
+            loss: forecast.loss,
+            reasons: forecast.reasons(),
+        }
+    };
+    let voters = observed.seats.iter().filter(|seat| seat.condition.votes());
+    let mut losses: Vec<NodeLoss> = voters
+        .map(|seat| loss_of(vec![seat.member.node_id.clone()]))
+        .collect();
+    if margin > 0 {
+        // With owners it matters which ones fail: take those that have no spare.
+        let mut worst: Vec<&NodeLoss> = losses.iter().collect();
+        worst.sort_by_key(|one| one.reasons.is_empty());
+        let nodes = worst[..=margin].iter().flat_map(|one| one.nodes.clone());
+        losses.push(loss_of(nodes.collect()));
+    }
+    losses
+}
+
+/// Returns what the loss of each zone means; `None` where no validator has a zone.
+pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
+    let observed = &deployment.observed;
+    let mut seats = BTreeMap::<Option<&Zone>, Vec<NodeId>>::new();
+    for seat in &observed.seats {
+        seats
+            .entry(seat.zone.as_ref())
+            .or_default()
+            .push(seat.member.node_id.clone());
+    }
+    if seats.keys().all(Option::is_none) {
+        return None;
+    }
+    let zones = seats.into_iter().map(|(zone, validators)| {
+        let forecast = deployment.without(Outage::Zone(zone));
+        ZoneStatus {
+            zone: zone.cloned(),
+            validators,
+            left: forecast.voting,
+            loss: forecast.loss,
+            reasons: forecast.reasons(),
+        }
+    });
+    let zones: Vec<ZoneStatus> = zones.collect();
+    let mut left = observed.voting();
+    let mut largest: Vec<usize> = zones.iter().map(|zone| left - zone.left).collect();
+    largest.sort_unstable_by_key(|voting| Reverse(*voting));
+    let keeps_quorum = |lost: &usize| {
+        left -= lost;
+        left >= observed.quorum_now()
+    };
+    let tolerated = largest.into_iter().take_while(keeps_quorum).count();
+    Some(ZonesStatus { tolerated, zones })
+}
+
+/// Returns the warnings about zones. A chain in a single zone has made no choice of a place, and one without a quorum has a more
+/// urgent problem.
+pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -> Vec<Warning> {
+    let observed = &deployment.observed;
+    let (n, quorum) = (observed.seats.len(), observed.quorum_now());
+    let of_spares = observed
+        .candidates
+        .iter()
+        .map(|one| &one.zone)
+        .filter(|zone| zone.is_some());
+    let used: BTreeSet<&Option<Zone>> = zones
+        .iter()
+        .map(|zone| &zone.zone)
+        .chain(of_spares)
+        .collect();
+    if used.len() < 2 || observed.voting() < quorum {
+        return Vec::new();
+    }
+    let fullest = zones
+        .iter()
+        .min_by_key(|zone| Reverse(zone.validators.len()));
+    let full = fullest
+        .filter(|zone| zone.validators.len() > n - quorum)
+        .map(|zone| Warning::FullZone {
+            zone: zone.zone.clone(),
+            validators: zone.validators.len(),
+            n,
+            quorum,
+            loss: zone.loss,
+        });
+    let stopping = zones.iter().filter(|zone| zone.loss == ZoneLoss::Stop);
+    let at_risk = stopping.filter_map(|zone| {
+        Some(Warning::ZoneAtRisk {
+            zone: zone.zone.clone(),
+            why: zone.reasons.first()?.clone(),
+        })
+    });
+    full.into_iter().chain(at_risk).collect()
+}

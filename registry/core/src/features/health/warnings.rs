@@ -1,0 +1,538 @@
+//! Warnings of `/status` and `/readyz`.
+
+use std::fmt;
+
+use axolotl_common::{
+    Epoch, FaultModel, Height, NodeId, QuorumRule, ValidatorSet, Zone,
+    owners::OwnerName,
+    registry_api::{Notice, ZoneLoss},
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::readiness::Risk;
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::scaling::spare_reports,
+    kernel::{
+        observe::{fences, refusals},
+        recovery::Recovery,
+        state::State,
+    },
+    types::{
+        platform::Platform,
+        policy::{Declaration, Policy},
+        replicas::{ControlPlane, MemberHealth},
+        text::names,
+    },
+};
+
+/// A warning for the operator that does not keep the registry from working.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Warning {
+    /// Anybody may join.
+    OpenRegistration,
+    /// Other machines can call by plain HTTP.
+    PlainHttp,
+    /// With `RECOVERY_TRUST` no recovery runs by itself.
+    TrustNeverMet {
+        /// Validators.
+        validators: usize,
+    },
+    /// The chain stands still when a zone fails.
+    FullZone {
+        /// The zone; `None`: the validators that name none, and may share it.
+        zone: Option<Zone>,
+        /// Validators in this zone.
+        validators: usize,
+        /// All validators.
+        n: usize,
+        /// Validators that decide a block.
+        quorum: usize,
+        /// What the loss of the zone means.
+        loss: ZoneLoss,
+    },
+    /// The loss of one of several zones would need an operator.
+    ZoneAtRisk {
+        /// The zone; `None`: the validators that name none, and may share it.
+        zone: Option<Zone>,
+        /// Why the chain would not recover by itself.
+        why: Notice,
+    },
+    /// A reservation ran out before its maintenance had ended.
+    MaintenanceExpired {
+        /// The zone.
+        zone: Zone,
+    },
+    /// A member of etcd is down.
+    StoreDegraded {
+        /// Its name in etcd.
+        member: String,
+        /// Why it counts as down.
+        cause: String,
+    },
+    /// Fewer nodes than `SPARE_NODES` stand by, and the registry is not syncing the rest.
+    SparesMissing {
+        /// Nodes that could replace a validator now.
+        ready: usize,
+        /// Desired number of spares.
+        wanted: usize,
+        /// Whether the registry starts nodes.
+        managed: bool,
+    },
+    /// One owner holds a third of the seats or more.
+    OwnerShare {
+        /// The owner.
+        owner: OwnerName,
+        /// Its seats.
+        seats: usize,
+        /// All seats.
+        n: usize,
+    },
+    /// The owners have no charter.
+    NoCharter,
+    /// A proposal was voided with its approvals, and has a new record.
+    ApproveAgain {
+        /// Epoch of that record.
+        epoch: Epoch,
+        /// What it changes.
+        change: String,
+    },
+    /// The template in the settings is not the one that the chain was formed from.
+    TemplateIgnored {
+        /// The fields that differ.
+        differences: String,
+    },
+    /// The operator stopped everything.
+    ShutDown,
+    /// The runtime cannot start nodes.
+    CannotHeal {
+        /// The runtime's reason.
+        fault: Notice,
+    },
+    /// The data directories of running nodes have vanished.
+    DataLost {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// Nodes lack a good copy of blocks that they once had.
+    BlocksDamaged {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// The lowest such block.
+        block: Height,
+        /// Decides the advice.
+        platform: Platform,
+    },
+    /// Nodes have certified blocks that are not on the chain.
+    ConflictingBlocks {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// Nodes have replaced damaged blocks in the last hour.
+    BlocksRepaired {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// The timestamp of the last block is ahead of the registry's clock.
+    HeadInFuture {
+        /// By how much.
+        seconds: u64,
+    },
+    /// TLS certificates of nodes are due for renewal.
+    CertificateExpiring {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// When the first one expires, RFC 3339.
+        time: String,
+    },
+    /// The store lacks writes that it had synced.
+    StoreLostWrites,
+    /// The webhook receiver did not accept an alert.
+    AlertsUndelivered {
+        /// Why the last delivery failed.
+        cause: String,
+    },
+    /// The active replica is the only one.
+    NoStandby,
+    /// Running nodes were started with settings that have changed since.
+    StaleSettings {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// Decides the advice.
+        platform: Platform,
+    },
+}
+
+impl Warning {
+    /// Declares each warning as a condition.
+    pub fn declarations(platform: Platform) -> Vec<Declaration> {
+        let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
+        let zone = || "eu-1".parse::<Zone>().expect("a valid name");
+        let (critical, warning, info) = (Policy::critical, Policy::warning, Policy::INFO);
+        let damaged = critical("AxolotlDiskDamaged");
+        vec![
+            critical("AxolotlCannotHeal").of(&Self::CannotHeal {
+                fault: Notice::new("no_image", "there is no image axolotl-node"),
+            }),
+            critical("AxolotlDataLost").of(&Self::DataLost { nodes: nodes() }),
+            damaged.of(&Self::BlocksDamaged {
+                nodes: nodes(),
+                block: Height(12),
+                platform,
+            }),
+            damaged.of(&Self::ConflictingBlocks { nodes: nodes() }),
+            damaged.of(&Self::StoreLostWrites),
+            warning("AxolotlDiskDamaged").of(&Self::BlocksRepaired { nodes: nodes() }),
+            warning("AxolotlHeadInFuture").of(&Self::HeadInFuture { seconds: 3_600 }),
+            warning("AxolotlCertificateExpiresSoon").fails_strict().of(
+                &Self::CertificateExpiring {
+                    nodes: nodes(),
+                    time: "2026-01-30T00:00:00Z".to_owned(),
+                },
+            ),
+            warning("AxolotlHealingBlocked").of(&Self::ApproveAgain {
+                epoch: Epoch(9),
+                change: "set gas-limit=30000000".to_owned(),
+            }),
+            warning("AxolotlNoStandbyRegistry")
+                .after(60)
+                .fails_strict()
+                .of(&Self::NoStandby),
+            warning("AxolotlStoreDegraded")
+                .after(60)
+                .fails_strict()
+                .of(&Self::StoreDegraded {
+                    member: "m2".to_owned(),
+                    cause: "timed out".to_owned(),
+                }),
+            warning("AxolotlZoneAtRisk")
+                .after(60)
+                .fails_strict()
+                .of(&Self::ZoneAtRisk {
+                    zone: Some(zone()),
+                    why: (&Risk::StoreQuorumLost).into(),
+                }),
+            warning("AxolotlMaintenanceExpired")
+                .fails_check()
+                .of(&Self::MaintenanceExpired { zone: zone() }),
+            warning("AxolotlSparesMissing")
+                .after(60)
+                .fails_check()
+                .of(&Self::SparesMissing {
+                    ready: 0,
+                    wanted: 1,
+                    managed: false,
+                }),
+            info.of(&Self::AlertsUndelivered {
+                cause: "connection refused".to_owned(),
+            }),
+            info.of(&Self::NoCharter),
+            info.of(&Self::OwnerShare {
+                owner: "acme".parse().expect("a valid name"),
+                seats: 2,
+                n: 5,
+            }),
+            info.of(&Self::TemplateIgnored {
+                differences: "config.chainId".to_owned(),
+            }),
+            info.of(&Self::StaleSettings {
+                nodes: nodes(),
+                platform,
+            }),
+            info.of(&Self::OpenRegistration),
+            info.of(&Self::PlainHttp),
+            info.of(&Self::TrustNeverMet { validators: 4 }),
+            info.of(&Self::FullZone {
+                zone: Some(zone()),
+                validators: 3,
+                n: 4,
+                quorum: 3,
+                loss: ZoneLoss::Stop,
+            }),
+            info.of(&Self::ShutDown),
+        ]
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CannotHeal { fault } => {
+                write!(f, "failed nodes may not be restarted or replaced: {fault}")
+            }
+            Self::DataLost { nodes } => write!(
+                f,
+                "the data directory of {} has vanished; do not stop such a node before it has been replaced",
+                names(nodes, ", ")
+            ),
+            Self::BlocksDamaged { nodes, block, platform } => write!(f,
+                "blocks are damaged or lost on {}, the first at height {block}; they are fetched from any node that has them. \
+                 If none does, keep all disks and {}", names(nodes, ", "), platform.restore()),
+            Self::ConflictingBlocks { nodes } => write!(f,
+                "old copies or retired keys have signed a fork, whose blocks are on {}. Gateways leave these nodes out; stop them, and \
+                 keep their disks: clients may hold receipts of those blocks", names(nodes, ", ")),
+            Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", names(nodes, ", ")),
+            Self::HeadInFuture { seconds } => write!(f,
+                "the last block's timestamp is {seconds} s ahead of the registry's clock; check all clocks. Blocks continue, \
+                 but their timestamps stand still until the validators' clocks reach it"),
+            Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", names(nodes, ", ")),
+            Self::StoreLostWrites => f.write_str(
+                "the registry's store has lost writes: its disk is damaged, or it is an older copy. Repeat recent revocations \
+                 and other changes, and run `axolotl registry take-over`"),
+            Self::AlertsUndelivered { cause } => write!(
+                f,
+                "the webhook receiver did not accept an alert: {cause}; check it with `axolotl registry alerts test`"
+            ),
+            Self::StaleSettings { nodes, platform } => write!(
+                f,
+                "nodes are running with outdated settings: {}; restart them one at a time {}",
+                names(nodes, ", "),
+                platform.restart()
+            ),
+            Self::ZoneAtRisk { zone, why } => {
+                match zone {
+                    Some(zone) => write!(f, "if zone {zone} fails")?,
+                    None => f.write_str("if the validators without a zone fail together")?,
+                }
+                write!(f, ", the chain halts until an operator steps in ({why}); see docs/readiness.md")
+            }
+            Self::MaintenanceExpired { zone } => write!(
+                f,
+                "the maintenance of zone {zone} has expired, so its nodes are replaced if they are down; run \
+                 `axolotl maintenance end {zone}`, or `begin` to renew it"
+            ),
+            Self::StoreDegraded { member, cause } => write!(
+                f,
+                "etcd member {member} is down ({cause}), and healing stops if etcd loses its quorum; start the member, or \
+                 replace it (docs/replicas.md)"
+            ),
+            Self::TemplateIgnored { differences } => write!(
+                f,
+                "GENESIS_TEMPLATE_FILE has no effect: this chain was created from a different genesis ({differences}); unset it, \
+                 or start a new chain in another directory"
+            ),
+            Self::NoStandby => f.write_str(
+                "no standby replica is running, so nothing takes over if this registry fails; start another one with the same STORE_URL",
+            ),
+            Self::OpenRegistration => f.write_str(
+                "registration is open: anyone who can reach this port may join; set REGISTRATION=token",
+            ),
+            Self::PlainHttp => f.write_str(
+                "other machines can connect over plain HTTP, which exposes the admin token to the network: set TLS_PORT and \
+                 leave BIND_ADDR at 127.0.0.1, or set INSECURE_HTTP=true on a trusted network",
+            ),
+            Self::TrustNeverMet { validators } => write!(
+                f,
+                "byzantine fault model (RECOVERY_TRUST or the charter): with {validators} validators a recovery requires a full quorum of survivors, so it \
+                 never runs automatically. Should a quorum be lost for good, it takes `axolotl recover --accept-data-loss`"
+            ),
+            Self::FullZone {
+                zone,
+                validators,
+                n,
+                quorum,
+                loss,
+            } => {
+                write!(f, "{validators} of {n} validators ")?;
+                match zone {
+                    Some(zone) => write!(f, "are in zone {zone}")?,
+                    None => f.write_str("have no zone, and may share one")?,
+                }
+                write!(f, ", and the quorum is {quorum}: if the zone fails, ")?;
+                f.write_str(match loss {
+                    ZoneLoss::Replacement => "its validators are replaced",
+                    ZoneLoss::Recovery => {
+                        "the chain halts until the registry has recovered the quorum"
+                    }
+                    ZoneLoss::Stop => {
+                        "the chain halts until the zone is back, or an operator steps in"
+                    }
+                })?;
+                match n - quorum {
+                    0 => f.write_str("; four validators in four zones tolerate a zone failure"),
+                    most => write!(f, "; with at most {most} per zone it keeps running"),
+                }
+            }
+            Self::SparesMissing {
+                ready,
+                wanted,
+                managed,
+            } => {
+                write!(f, "{ready} of {wanted} spares are ready; ")?;
+                f.write_str(match managed {
+                    true => "more are added once no validator is down and there is room: see `plan` in GET /status",
+                    false => "start any node or machine that is down, or add one",
+                })
+            }
+            Self::OwnerShare { owner, seats, n } => write!(
+                f,
+                "{owner} owns {seats} of {n} seats: with a third or more, one owner can block every change of the owners, \
+                 and the chain does not tolerate its faults; add owners, or move a seat with `axolotl registry owners move`"
+            ),
+            Self::NoCharter => f.write_str(
+                "the owners could not replace this registry; let them adopt a charter with \
+                 `axolotl registry owners set-fault-model crash`",
+            ),
+            Self::ApproveAgain { epoch, change } => write!(
+                f,
+                "another record voided a proposal and any approvals of it; it is issued again as epoch {epoch} ({change}). \
+                 Review and approve it: `axolotl owner changes`, or `axolotl authority changes`"
+            ),
+            Self::ShutDown => {
+                f.write_str("shut down: no node is started until the registry restarts")
+            }
+        }
+    }
+}
+
+/// Conditions that the shell observes. They are shown as warnings, and affect no healing.
+#[derive(Debug, Default)]
+pub(crate) struct ShellReports {
+    /// Why the last alert was not delivered, if it was not.
+    pub(crate) delivery_failure: Option<String>,
+    /// Running nodes that were started with other settings than the current ones.
+    pub(crate) stale_nodes: Vec<NodeId>,
+    /// The replicas and their store.
+    pub(crate) control: ControlPlane,
+}
+
+impl ShellReports {
+    /// Returns a warning for each condition that holds.
+    pub(crate) fn warnings(&self, platform: Platform) -> impl Iterator<Item = Warning> {
+        let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
+        let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
+        let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes, platform });
+        let alone = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
+        let down = self
+            .control
+            .store
+            .iter()
+            .filter_map(|member| match &member.health {
+                MemberHealth::Down { cause } => Some(Warning::StoreDegraded {
+                    member: member.name.clone(),
+                    cause: cause.clone(),
+                }),
+                MemberHealth::Up | MemberHealth::Unknown => None,
+            });
+        undelivered
+            .into_iter()
+            .chain(stale)
+            .chain(alone)
+            .chain(down)
+    }
+}
+
+/// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
+pub(crate) fn trust_warning(state: &State) -> Option<Warning> {
+    let set = state.membership.chain().map(|chain| &chain.validators);
+    let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
+    let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
+    let enforced = set.map(ValidatorSet::fault_model).unwrap_or_default();
+    let needed = state
+        .rules
+        .trust
+        .survivors(rule, validators)
+        .max(enforced.enforced_survivors(rule, validators));
+    let never = [state.rules.trust, enforced].contains(&FaultModel::Byzantine)
+        && needed >= rule.quorum(validators);
+    never.then_some(Warning::TrustNeverMet { validators })
+}
+
+/// Returns what keeps the registry from working.
+pub(crate) fn obstacles<'a>(
+    state: &State,
+    recovery: &Recovery,
+    faults: impl Iterator<Item = &'a Notice>,
+    now: Now,
+) -> Vec<Notice> {
+    let mut obstacles = Vec::new();
+    obstacles.extend(fences::other_chain(state).as_ref().map(Notice::from));
+    obstacles.extend(faults.cloned());
+    obstacles.extend(
+        fences::fence(state, recovery, now)
+            .as_ref()
+            .map(Notice::from),
+    );
+    obstacles
+}
+
+/// Returns what an operator should know besides obstacles.
+pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
+    let open = cluster.kernel.rules.open_registration;
+    let lost = cluster
+        .kernel
+        .nodes
+        .all()
+        .values()
+        .filter(|node| node.has_lost_data() && cluster.kernel.is_trusted(&node.record));
+    let nodes: Vec<NodeId> = lost.map(|node| node.record.label.clone()).collect();
+    let expired = cluster.maintenance.reservation().filter(|one| one.expired);
+    let warnings = [
+        refusals::shown(&cluster.kernel).map(|fault| Warning::CannotHeal {
+            fault: fault.clone(),
+        }),
+        (!nodes.is_empty()).then_some(Warning::DataLost { nodes }),
+        open.then_some(Warning::OpenRegistration),
+        cluster
+            .kernel
+            .rules
+            .plain_http
+            .then_some(Warning::PlainHttp),
+        trust_warning(&cluster.kernel),
+        expired.map(|one| Warning::MaintenanceExpired {
+            zone: one.zone.clone(),
+        }),
+        cluster
+            .kernel
+            .membership
+            .ownership()
+            .filter(|owned| owned.charter.is_none())
+            .map(|_| Warning::NoCharter),
+        cluster
+            .kernel
+            .rules
+            .template_differences
+            .clone()
+            .map(|differences| Warning::TemplateIgnored { differences }),
+        cluster
+            .kernel
+            .fleet
+            .is_shut_down()
+            .then_some(Warning::ShutDown),
+    ];
+    let warnings = warnings.into_iter().flatten();
+    warnings.chain(share_warnings(&cluster.kernel)).collect()
+}
+
+/// Returns a warning for each owner of a third of the seats or more.
+fn share_warnings(state: &State) -> impl Iterator<Item = Warning> {
+    let ownership = state.membership.ownership();
+    let n = ownership.map_or(0, |owned| owned.seats.len());
+    let shares = ownership.into_iter().flat_map(|owned| owned.shares());
+    let large = shares.filter(move |share| 3 * share.seats >= n);
+    large.map(move |share| Warning::OwnerShare {
+        owner: share.name,
+        seats: share.seats,
+        n,
+    })
+}
+
+/// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.
+pub(crate) fn spare_warning(state: &State, now: Now) -> Option<Warning> {
+    let wanted = state.rules.spare_nodes;
+    if wanted == 0 || state.membership.chain().is_none() || state.rules.is_news(Now::ZERO, now) {
+        return None;
+    }
+    let (ready, joining) = spare_reports::count(state, &state.verdicts(now), now);
+    let managed = state.fleet.runs_nodes();
+    let expected = if managed { ready + joining } else { ready };
+    (expected < wanted).then_some(Warning::SparesMissing {
+        ready,
+        wanted,
+        managed,
+    })
+}

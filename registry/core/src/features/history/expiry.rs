@@ -1,0 +1,293 @@
+//! Data of removed nodes: it is kept for a while, since it may be what is needed.
+//!
+//! A validator that was replaced may be the missing survivor of a lost quorum, the evidence of a conflict, or one of
+//! few nodes that hold the older blocks. So removing a node removes its process or container only.
+//!
+//! | step | condition |
+//! |---|---|
+//! | its key is destroyed, so that it can neither vote nor be stolen | a quorum lives, the epoch in force has finalised a block, and neither a recovery nor a conflict is open |
+//! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or the disk is nearly full |
+//!
+//! An operator may have the data removed before its time, and against the other conditions too. A step that was ordered is finished
+//! whatever has happened since: the call of a paused predecessor cannot be stopped.
+//!
+//! A node holds the blocks of another one when its head is as high, and its oldest block as low: one that took over the state
+//! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
+
+use axolotl_common::{
+    NodeId, PublicKey,
+    registry_api::{Heartbeat, KeptDataStatus, NodeState},
+};
+
+use super::{
+    expiry, full_copies,
+    retention::Kept,
+    serving,
+    types::{KeptData, KeptFor, KeptStep, Release},
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    kernel::{
+        nodes::{Node, liveness::Verdicts},
+        observe::places::has_conflict,
+        state::State,
+    },
+    mutant,
+    types::{
+        call::CallError,
+        effect::Output,
+        instance::Command,
+        plan::{Action, Plan},
+        reason::Removal,
+        refusal::Refusal,
+        text::rfc3339,
+    },
+};
+
+/// Data of a removed node.
+#[derive(Clone, Debug)]
+pub(crate) struct KeptPlace {
+    /// Label under which the node ran.
+    pub(crate) label: NodeId,
+    /// The step that is due.
+    pub(crate) step: Option<KeptStep>,
+    /// The data is kept at least until this time.
+    pub(crate) until: Now,
+}
+
+/// Returns what is to be known of a node whose instance is removed now, while its data stays.
+pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
+    let node = state.nodes.node_run_by(managed);
+    let voted = node.is_some_and(|node| state.membership.has_named(&node.record.public_key));
+    let reported = node.map(|node| node.live.head).unwrap_or_default();
+    let beat = node.and_then(|node| node.live.beat.as_ref());
+    // A node that this process never heard may hold every block, also if it never voted: the last process may have ended
+    // between stopping the node and noting what is left of it.
+    let is_unheard = node.is_some()
+        && (voted || beat.is_none())
+        && reported <= state.membership.origin().height();
+    let why = state
+        .fleet
+        .managed()
+        .get(managed)
+        .and_then(|m| m.record.removing);
+    KeptData {
+        node: managed.clone(),
+        voted,
+        conflict: why == Some(Removal::Conflict),
+        head: match is_unheard {
+            true => state.head(now),
+            false => reported,
+        },
+        // Without a report it may hold all of them.
+        oldest: beat.map(|(_, beat)| beat.oldest).unwrap_or_default(),
+        removed_ms: wall_ms,
+        key_destroyed: false,
+        archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
+        release: Release::None,
+        ordered: None,
+    }
+}
+
+/// Whether the validators that live make no quorum.
+fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
+    let lives = |key: &PublicKey| {
+        let verdict = state
+            .nodes
+            .labels()
+            .get(key)
+            .and_then(|label| verdicts.get(label));
+        verdict
+            .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
+    };
+    state.membership.chain().is_some_and(|chain| {
+        let members = chain.validators.members().iter();
+        members.filter(|member| lives(&member.public_key)).count() < chain.validators.quorum()
+    })
+}
+
+/// Returns what is open and may need the data of any node.
+fn open_matter(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Option<KeptFor> {
+    if cluster.kernel.recovering.is_some() || lacks_quorum(&cluster.kernel, verdicts) {
+        return Some(KeptFor::OpenRecovery);
+    }
+    let head = cluster.kernel.head(now);
+    let awaits = |chain: &crate::kernel::membership::chain::Chain| chain.awaits_first_block(head);
+    if head <= cluster.kernel.membership.entered().1
+        || cluster.kernel.membership.chain().is_some_and(awaits)
+    {
+        return Some(KeptFor::FirstBlock);
+    }
+    let kept = cluster
+        .retention
+        .all()
+        .values()
+        .filter(|kept| kept.data.conflict);
+    let kept = kept.map(|kept| &kept.data.node);
+    let living = cluster
+        .kernel
+        .nodes
+        .all()
+        .keys()
+        .filter(|label| has_conflict(&cluster.kernel, label));
+    let node = kept.chain(living).next()?.clone();
+    Some(KeptFor::OpenConflict { node })
+}
+
+/// Returns why too few living nodes hold the blocks of removed data, if so.
+fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<KeptFor> {
+    let needed = serving::copies_needed(state);
+    let origin = state.membership.origin();
+    let holds = |(label, node): &(&NodeId, &Node)| {
+        let verdict = verdicts.get(*label);
+        let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
+        // What a stranger says proves nothing, and it may leave at any time.
+        let counts = lives && !node.has_lost_data() && state.may_validate(&node.record);
+        let counts = counts && !full_copies::may_prune(state, node);
+        let beat = node.live.beat.as_ref();
+        // Nobody has to fetch the genesis block.
+        let oldest = data.oldest.max(origin.first_block());
+        let has_old = |beat: &Heartbeat| beat.oldest <= oldest || mutant!(LastCopyErased);
+        let has_all = |beat: &Heartbeat| beat.height >= data.head && has_old(beat);
+        counts && beat.is_some_and(|(_, beat)| has_all(beat) && !beat.syncing)
+    };
+    let holders = || state.nodes.all().iter().filter(holds);
+    if data.archive && !holders().any(|(_, node)| node.record.archive) {
+        return Some(KeptFor::LastArchive);
+    }
+    let have = holders().count();
+    let is_few = data.head > origin.height() && have < needed && !mutant!(HistoryErased);
+    is_few.then_some(KeptFor::FewCopies { have, needed })
+}
+
+/// Returns the data that is kept, with the next step where one is due.
+pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Vec<KeptPlace> {
+    if cluster.retention.all().is_empty() {
+        return Vec::new();
+    }
+    let open = open_matter(cluster, verdicts, now);
+    let open = open.filter(|_| !mutant!(KeptInVain));
+    let place = |kept: &Kept| {
+        let data = &kept.data;
+        let is_free = open.is_none() && few_copies(&cluster.kernel, data, verdicts).is_none();
+        let is_old = now >= kept.until || cluster.retention.is_short_of_space();
+        let is_doomed = data.release == Release::Forced || data.ordered == Some(KeptStep::Erase);
+        let step = if now < kept.retry_at {
+            None
+        } else if is_doomed || (is_free && is_old) {
+            Some(KeptStep::Erase)
+        } else if data.voted && !data.key_destroyed && open.is_none() {
+            Some(KeptStep::DestroyKey)
+        } else {
+            data.ordered
+        };
+        KeptPlace {
+            label: data.node.clone(),
+            step,
+            until: kept.until.max(kept.retry_at),
+        }
+    };
+    cluster.retention.all().values().map(place).collect()
+}
+
+/// Whether a step is still due: earlier actions of the plan may have taken a while.
+pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now) -> bool {
+    let places = kept_places(cluster, &cluster.kernel.verdicts(now), now);
+    let mut places = places.iter();
+    places.any(|place| place.label == *label && place.step == Some(step))
+}
+
+/// Returns the data that is kept, as `/status` shows it.
+pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<KeptDataStatus> {
+    if cluster.retention.all().is_empty() {
+        return Vec::new();
+    }
+    let verdicts = cluster.kernel.verdicts(now);
+    let open = open_matter(cluster, &verdicts, now);
+    let shown = |kept: &Kept| {
+        let data = &kept.data;
+        let lifetime = data.lifetime(cluster.kernel.rules.keep_replaced);
+        let held_by = open.clone();
+        let held_by = held_by.or_else(|| few_copies(&cluster.kernel, data, &verdicts));
+        let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
+        KeptDataStatus {
+            node: data.node.clone(),
+            until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
+            held_by: held_by.as_ref().map(Into::into),
+        }
+    };
+    cluster.retention.all().values().map(shown).collect()
+}
+
+/// Returns the data of a removed node as an operator releases it.
+///
+/// # Errors
+/// When nothing is kept of the node, or the data is needed and `force` is not set.
+pub(crate) fn release(
+    cluster: &Cluster,
+    node: &NodeId,
+    force: bool,
+    now: Now,
+) -> Result<KeptData, CallError> {
+    let Some(kept) = cluster.retention.all().get(node) else {
+        return Err(Refusal::NothingKept { node: node.clone() }.into());
+    };
+    let of_this = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: n } if n == node);
+    let verdicts = cluster.kernel.verdicts(now);
+    let open = open_matter(cluster, &verdicts, now);
+    let open = open.filter(|why| !of_this(why));
+    let why = open.or_else(|| few_copies(&cluster.kernel, &kept.data, &verdicts));
+    if let Some(why) = why.filter(|_| !force) {
+        let node = node.clone();
+        return Err(Refusal::DataNeeded { node, why }.into());
+    }
+    let release = match force || kept.data.conflict {
+        true => Release::Forced,
+        false => Release::Time,
+    };
+    Ok(KeptData {
+        release,
+        ..kept.data.clone()
+    })
+}
+
+/// Plans the steps that are due for kept data.
+pub(crate) fn plan(all: &[KeptPlace], now: Now, plan: &mut Plan) {
+    for kept in all {
+        let label = kept.label.clone();
+        match kept.step {
+            Some(KeptStep::DestroyKey) => plan.actions.push(Action::DestroyKey(label)),
+            Some(KeptStep::Erase) => plan.actions.push(Action::Erase(label)),
+            None if kept.until > now => plan.look_at(kept.until),
+            None => {}
+        }
+    }
+}
+
+/// Stores the intent to take a step with the data of a removed node, if that step is still due.
+pub(crate) fn dispose(
+    cluster: &mut Cluster,
+    label: NodeId,
+    step: KeptStep,
+    out: &mut Output,
+) -> Option<Command> {
+    if !expiry::is_due(cluster, &label, step, out.at.now) {
+        return None;
+    }
+    cluster.retention.order(&label, Some(step), out);
+    Some(match step {
+        KeptStep::DestroyKey => Command::DestroyKey(label),
+        KeptStep::Erase => Command::Erase(label),
+    })
+}
+
+/// Keeps the data of an instance that the runtime has removed. A repeated removal must not undo what was decided about it.
+pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut Output) {
+    if !cluster.retention.all().contains_key(label)
+        && cluster.kernel.fleet.managed().contains_key(label)
+    {
+        let data = data_of(&cluster.kernel, label, out.at.now, out.at.wall_ms);
+        cluster.retention.keep(data, out);
+    }
+}

@@ -1,0 +1,208 @@
+//! Full copies: nodes that keep every block, so that the others may prune to a size budget.
+//!
+//! | a full copy is | when | then |
+//! |---|---|---|
+//! | designated | its record says so | it is sent `KeepHistory` |
+//! | promised | it reports that its own disk says so | it backfills, and never prunes again |
+//! | complete | it is also healthy, undamaged, and holds every block up to its head | it counts for permits |
+//!
+//! Safety rests on the promises alone. A registry with an old store may designate too many nodes, and can release none.
+
+use std::{cmp::Reverse, time::Duration};
+
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{Directive, Heartbeat, NodeState},
+};
+
+use super::serving;
+use crate::{
+    Now,
+    kernel::{
+        nodes::{Node, liveness::Verdicts},
+        state::State,
+    },
+    mutant,
+    types::{effect::Moment, instance::Origin},
+};
+
+/// A full copy that is silent for this long gets a successor. A designation is permanent, so a restart must not cause one.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(600);
+/// A new full copy needs room for the data of the largest one, and this part more.
+const MARGIN_PART: u64 = 4;
+
+/// Returns how many full copies there must be. By default a quorum: every loss that the chain recovers from leaves one.
+pub(crate) fn wanted(state: &State) -> usize {
+    let quorum = state
+        .membership
+        .chain()
+        .map(|chain| chain.validators.quorum());
+    let wanted = state.rules.full_copies.or(quorum).unwrap_or_default();
+    wanted.max(serving::copies_needed(state))
+}
+
+/// Whether any node is near its size budget. Until then nobody is designated, and an operator can still add nodes with large disks.
+pub(crate) fn are_needed(state: &State) -> bool {
+    let mut nodes = state.nodes.all().values();
+    nodes.any(|node| {
+        node.budget().is_some_and(|budget| budget.is_tight()) && state.is_trusted(&node.record)
+    })
+}
+
+/// Whether the blocks that a node holds may go at any time, so that it is no copy to rely on.
+pub(crate) fn may_prune(state: &State, node: &Node) -> bool {
+    node.budget().is_some() && are_needed(state)
+}
+
+/// Whether a node is trusted and expected to stay. The registry removes its own nodes without a seat when it has no use for them.
+pub(crate) fn stays(state: &State, node: &Node) -> bool {
+    let record = &node.record;
+    let managed = state
+        .fleet
+        .managed_of(record)
+        .map(|managed| &managed.record);
+    let is_removable = managed.is_some_and(|managed| managed.origin == Origin::Registry);
+    let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
+    let is_able =
+        |beat: &Heartbeat| beat.history.is_some() && beat.unfit.is_none() && !beat.data_lost;
+    state.may_validate(record)
+        && record.leaving.is_none()
+        && record.superseded_by.is_none()
+        && (state.membership.has_or_gets_seat(&record.public_key) || !is_removable)
+        && beat.is_none_or(is_able)
+}
+
+fn is_designated(node: &Node) -> bool {
+    node.record.full_copy || node.history().is_some_and(|history| history.full_copy)
+}
+
+fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
+    let verdict = verdicts.get(&node.record.label);
+    verdict.is_some_and(|verdict| verdict.state == state)
+}
+
+/// Whether a trusted node reports that it holds the first block. Otherwise no full copy could ever become complete.
+pub(crate) fn is_first_block_held(state: &State) -> bool {
+    let origin = state.membership.origin();
+    state.nodes.all().values().any(|node| {
+        let beat = node.live.beat.as_ref();
+        let holds = beat.is_some_and(|(_, beat)| {
+            origin.holds_all(beat.oldest) && beat.height > origin.height()
+        });
+        holds && state.is_trusted(&node.record)
+    })
+}
+
+/// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
+fn has_room(state: &State, node: &Node, beat: &Heartbeat, now: Now) -> bool {
+    // An archive's size includes old states, so it is a bound only for a node that has to backfill.
+    let backfills = !state.membership.origin().holds_all(beat.oldest);
+    let is_comparable =
+        |copy: &&Node| (!copy.record.archive || backfills) && state.is_trusted(&copy.record);
+    let copies = state.nodes.all().values().filter(is_comparable);
+    let largest = copies.map(Node::full_copy_bytes).max().unwrap_or(0);
+    let needed = largest.saturating_add(largest / MARGIN_PART);
+    match beat.resources {
+        _ if needed == 0 => true,
+        // Some file systems report no size at all.
+        Some(found) => {
+            found.disk_total_bytes == 0
+                || found.disk_free_bytes.saturating_add(found.data_bytes) > needed
+        }
+        // The first heartbeats of a process have no sizes yet.
+        None => {
+            let since = node.live.caught_up_since;
+            since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after)
+        }
+    }
+}
+
+/// Returns the node to designate next, if there are too few full copies.
+pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> Option<NodeId> {
+    let staying = || state.nodes.all().values().filter(|node| stays(state, node));
+    // Each may yet report a promise that this store does not know.
+    if staying().any(|node| is_in(verdicts, node, NodeState::Starting)) {
+        return None;
+    }
+    let is_present = |node: &&Node| {
+        let silent = Duration::from_millis(at.wall_ms.saturating_sub(node.live.heard_ms));
+        let key = &node.record.public_key;
+        let is_replaced =
+            state.membership.has_named(key) && !state.membership.has_or_gets_seat(key);
+        let is_down =
+            is_in(verdicts, node, NodeState::Failed) || is_in(verdicts, node, NodeState::Stopped);
+        silent.min(at.now) < ABSENCE_TIMEOUT && !(is_replaced && is_down)
+    };
+    let designated = staying()
+        .filter(|node| is_designated(node))
+        .filter(is_present);
+    let zones: Vec<_> = designated.map(|node| state.zone_of(&node.record)).collect();
+    if zones.len() >= wanted(state) || !is_first_block_held(state) {
+        return None;
+    }
+    let rank = |node: &Node| {
+        let (_, beat) = node.live.beat.as_ref()?;
+        let has_budget = beat.history?.budget.is_some();
+        let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
+        let is_eligible = !is_designated(node)
+            && is_in(verdicts, node, NodeState::Healthy)
+            && (has_seat || !has_budget)
+            && has_room(state, node, beat, at.now);
+        let zone = state.zone_of(&node.record);
+        let in_zone = zones.iter().filter(|other| **other == zone).count();
+        let gib = beat.resources.map(|found| found.disk_total_bytes >> 30);
+        is_eligible.then_some((
+            has_budget,
+            in_zone,
+            Reverse(gib),
+            beat.oldest,
+            node.record.number,
+        ))
+    };
+    let ranked = staying().filter_map(|node| Some((rank(node)?, &node.record.label)));
+    ranked.min().map(|(_, label)| label.clone())
+}
+
+/// Returns the complete full copies with their heads, the highest first.
+pub(crate) fn complete<'a>(state: &'a State, verdicts: &Verdicts) -> Vec<(&'a Node, Height)> {
+    let epoch = state
+        .membership
+        .chain()
+        .map(|chain| chain.validators.epoch());
+    let with_head = |node: &'a Node| {
+        let (_, beat) = node.live.beat.as_ref()?;
+        let history = beat.history?;
+        let is_promised =
+            history.full_copy || (node.record.full_copy && mutant!(PromiseNotAwaited));
+        let holds_all =
+            state.membership.origin().holds_all(beat.oldest) || mutant!(PartialCopyCounts);
+        let counts = is_promised
+            && holds_all
+            && !history.damaged
+            // After a forced recovery, a node of an earlier epoch may hold other blocks.
+            && Some(beat.epoch) >= epoch
+            && is_in(verdicts, node, NodeState::Healthy)
+            && stays(state, node);
+        counts.then_some((node, beat.height))
+    };
+    let mut copies: Vec<_> = state.nodes.all().values().filter_map(with_head).collect();
+    copies.sort_by_key(|(_, head)| Reverse(*head));
+    copies
+}
+
+/// Returns the permit to prune the blocks that enough full copies hold; `None` while there are too few.
+pub(crate) fn permit(state: &State, verdicts: &Verdicts, now: Now) -> Option<Directive> {
+    let complete = complete(state, verdicts);
+    let copies = complete.get(..wanted(state))?;
+    let (_, held) = match mutant!(LaggingCopyCounts) {
+        true => copies.first()?,
+        false => copies.last()?,
+    };
+    Some(Directive::Prune {
+        below: state.head(now).min(*held),
+        copies: copies
+            .iter()
+            .map(|(node, _)| node.record.public_key)
+            .collect(),
+    })
+}

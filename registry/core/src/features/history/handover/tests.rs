@@ -1,0 +1,98 @@
+//! The pool and the historical state of a node that leaves.
+
+use axolotl_common::{
+    Epoch, Height, NodeId,
+    registry_api::{Heartbeat, StateReport},
+};
+
+use super::unique_state;
+use crate::{
+    Now,
+    cluster::{Cluster, tests::*},
+    kernel::observe::snapshot,
+    types::node::Leaving,
+};
+
+const NOW: Now = Now::from_secs(100);
+
+/// Four validators, and node5, which is drained.
+fn draining() -> Cluster {
+    let mut state = state(4);
+    for i in 1..=5 {
+        beat(&mut state, NOW, i, 9_000);
+    }
+    state
+        .kernel
+        .nodes
+        .all_mut()
+        .get_mut(&NodeId::numbered(5))
+        .unwrap()
+        .record
+        .leaving = Some(Leaving::Drain);
+    state
+}
+
+fn report(state: &mut Cluster, i: u64) -> &mut Heartbeat {
+    let node = state
+        .kernel
+        .nodes
+        .all_mut()
+        .get_mut(&NodeId::numbered(i))
+        .unwrap();
+    &mut node.live.beat.as_mut().unwrap().1
+}
+
+#[test]
+fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
+    let mut state = draining();
+    let document = state.kernel.membership.chain().unwrap().document.clone();
+    let next = axolotl_common::EpochRecord {
+        number: Epoch(1),
+        ..document.epoch()
+    }
+    .sign(&document.chain(), &key(99));
+    state.kernel.membership.form(document, next, &mut output());
+    let is_stopped = |state: &Cluster| {
+        !snapshot::observe(&state.kernel, NOW, None)
+            .dismissed
+            .is_empty()
+    };
+    assert!(is_stopped(&state), "earlier releases copy no pool");
+    for (i, epoch, expected) in [(1, 0, false), (5, 1, false), (2, 1, true)] {
+        report(&mut state, i).pool_epoch = Some(Epoch(epoch));
+        assert_eq!(is_stopped(&state), expected, "node{i}");
+    }
+}
+
+#[test]
+fn only_the_last_holder_of_old_state_is_warned_about() {
+    let held = |(first, oldest)| StateReport {
+        first: Height(first),
+        oldest: Height(oldest),
+    };
+    for (own, fourth, expected) in [
+        ((0, 0), Some((0, 0)), None),
+        ((0, 3_000), Some((0, 4_000)), None),
+        ((0, 0), None, None),
+        ((8_500, 8_500), Some((0, 0)), None),
+        ((0, 0), Some((50, 50)), Some([0, 49])),
+        ((0, 0), Some((0, 5_000)), Some([0, 4_999])),
+    ] {
+        let mut state = draining();
+        for i in 1..=3 {
+            report(&mut state, i).state = Some(held((8_000, 8_000)));
+        }
+        report(&mut state, 4).state = fourth.map(held);
+        report(&mut state, 5).state = Some(held(own));
+        let found = unique_state(
+            &state.kernel,
+            &NodeId::numbered(5),
+            &state.kernel.verdicts(NOW),
+        );
+        assert_eq!(
+            found,
+            expected.map(|range| range.map(Height)),
+            "{own:?} {fourth:?}"
+        );
+    }
+}

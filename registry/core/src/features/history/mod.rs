@@ -1,0 +1,94 @@
+//! History and retention: who keeps every block (`full_copies`), who must run on for others (`serving`, `handover`), the data of removed
+//! nodes ([`retention`], `expiry`), and disk space (`disks`, `volumes`).
+
+pub(crate) mod disks;
+pub(crate) mod expiry;
+pub(crate) mod full_copies;
+pub(crate) mod handover;
+pub mod retention;
+pub(crate) mod serving;
+pub mod types;
+pub(crate) mod volumes;
+
+use axolotl_common::{NodeId, PublicKey, registry_api::Directive};
+
+use crate::{
+    kernel::{nodes::liveness::Verdicts, observe::fences, recovery::Recovery, state::State},
+    types::{disks::DiskEvent, effect::Output, node::NodeRecord, occurrence::Occurrence},
+};
+
+/// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
+const HEARTBEATS_PER_DIRECTIVE: u32 = 2;
+/// The size of a full copy is stored again when it has changed by this part, which is less than a successor's margin.
+const SIZE_STEP_PART: u64 = 16;
+
+/// Acts on the heartbeat that a node has just sent.
+pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, out: &mut Output) {
+    let Some(label) = state.nodes.labels().get(key).cloned() else {
+        return;
+    };
+    remember(state, &label, out);
+    let now = out.at.now;
+    if !full_copies::are_needed(state)
+        || state.recovering.is_some()
+        || state.provenance.is_unconfirmed()
+        || state.fleet.is_shut_down()
+        || fences::fence(state, recovery, now).is_some()
+    {
+        return;
+    }
+    let verdicts = state.verdicts(now);
+    while let Some(node) = full_copies::next_designee(state, &verdicts, out.at) {
+        let record = NodeRecord {
+            full_copy: true,
+            ..state.nodes.all()[&node].record.clone()
+        };
+        state.nodes.put(record, out);
+        out.event(&Occurrence::Disk(DiskEvent::FullCopyDesignated { node }));
+    }
+    let node = &state.nodes.all()[&label];
+    let Some(history) = node.history().filter(|history| !history.full_copy) else {
+        return;
+    };
+    let order = match history.budget {
+        _ if node.record.full_copy => Some(Directive::KeepHistory),
+        Some(budget) if budget.excess() > 0 => full_copies::permit(state, &verdicts, now),
+        _ => None,
+    };
+    if let Some(order) = order {
+        let interval = state.rules.timings.heartbeat_interval * HEARTBEATS_PER_DIRECTIVE;
+        state.nodes.order_history(&label, order, interval, out);
+    }
+}
+
+/// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
+/// of its disk.
+fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
+    let node = &state.nodes.all()[label];
+    let stored = &node.record;
+    let is_new_promise =
+        !stored.full_copy && node.history().is_some_and(|history| history.full_copy);
+    let growth = node.live.disk.growth();
+    let new_growth =
+        growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
+    let full_copy_bytes = node.full_copy_bytes();
+    let is_new_size =
+        full_copy_bytes.abs_diff(stored.full_copy_bytes) > stored.full_copy_bytes / SIZE_STEP_PART;
+    if (is_new_promise || is_new_size || new_growth.is_some()) && state.is_trusted(stored) {
+        let record = NodeRecord {
+            full_copy: stored.full_copy || is_new_promise,
+            full_copy_bytes,
+            growth,
+            ..stored.clone()
+        };
+        state.nodes.put(record, out);
+    }
+}
+
+/// Whether a node must keep running, because others still fetch its blocks or its pending transactions.
+pub(crate) fn is_needed(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
+    serving::serves_history(state, label, verdicts) || handover::serves_pool(state, label, verdicts)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! The data of removed nodes that is still on disk. `expiry` decides when it may go.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use axolotl_common::NodeId;
+
+use super::types::{DataStep, KeptData, KeptStep};
+use crate::{
+    Now, mutant,
+    types::{
+        effect::{Effect, Moment, Output},
+        occurrence::Occurrence,
+        stored::Write,
+    },
+};
+
+/// Pause after the runtime failed to change kept data: nobody waits for it.
+const DATA_RETRY: Duration = Duration::from_secs(60);
+
+/// The retained data of removed nodes.
+#[derive(Clone, Debug)]
+pub struct Retention {
+    kept: BTreeMap<NodeId, Kept>,
+    /// Steps that earlier starts ordered. Nobody knows whether their calls are still to come, so they cannot be withdrawn.
+    inherited: BTreeMap<NodeId, KeptStep>,
+    keep_replaced: Duration,
+    is_short_of_space: bool,
+}
+
+impl Retention {
+    pub(crate) fn restored(
+        kept: impl Iterator<Item = KeptData>,
+        keep_replaced: Duration,
+        wall_ms: u64,
+    ) -> Self {
+        let mut retention = Self {
+            kept: BTreeMap::new(),
+            inherited: BTreeMap::new(),
+            keep_replaced,
+            is_short_of_space: false,
+        };
+        let at = Moment {
+            now: Now::ZERO,
+            wall_ms,
+        };
+        for data in kept {
+            let ordered = data.ordered.map(|step| (data.node.clone(), step));
+            retention.inherited.extend(ordered);
+            retention.insert(data, at);
+        }
+        retention
+    }
+
+    fn insert(&mut self, data: KeptData, at: Moment) {
+        let passed = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
+        let until = at.now + data.lifetime(self.keep_replaced).saturating_sub(passed);
+        let kept = Kept {
+            data,
+            until,
+            retry_at: at.now,
+        };
+        self.kept.insert(kept.data.node.clone(), kept);
+    }
+
+    pub(crate) fn all(&self) -> &BTreeMap<NodeId, Kept> {
+        &self.kept
+    }
+
+    /// Whether the registry's disk is nearly full: then data is not kept for its own sake.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.is_short_of_space
+    }
+
+    pub(crate) fn note_space(&mut self, is_short: bool) {
+        self.is_short_of_space = is_short;
+    }
+
+    pub(crate) fn keep(&mut self, data: KeptData, out: &mut Output) {
+        out.persist(Write::Keep(data.clone()));
+        self.insert(data, out.at);
+        out.push(Effect::Replan);
+    }
+
+    /// Stores which step the runtime may take at any time from now on.
+    pub(crate) fn order(&mut self, node: &NodeId, step: Option<KeptStep>, out: &mut Output) {
+        if let Some(kept) = self.kept.get_mut(node)
+            && kept.data.ordered != step
+            && !mutant!(ErasureNotStored)
+        {
+            kept.data.ordered = step;
+            out.persist(Write::Keep(kept.data.clone()));
+        }
+    }
+
+    pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut Output) {
+        let Some(kept) = self.kept.get(node) else {
+            return;
+        };
+        let data = KeptData {
+            key_destroyed: true,
+            ordered: None,
+            ..kept.data.clone()
+        };
+        self.inherited.remove(node);
+        self.keep(data, out);
+        out.event(&Occurrence::Data(DataStep::KeyDestroyed {
+            node: node.clone(),
+        }));
+    }
+
+    pub(crate) fn erased(&mut self, node: &NodeId, out: &mut Output) {
+        let Some(kept) = self.kept.remove(node) else {
+            return;
+        };
+        self.inherited.remove(node);
+        out.persist(Write::Erased(node.clone()));
+        if kept.data.voted {
+            out.event(&Occurrence::Data(DataStep::DataRemoved {
+                node: node.clone(),
+            }));
+        }
+    }
+
+    /// Postpones the next step, after the runtime failed at it. This start withdraws its own order: a machine may be away for
+    /// days, and its data may be needed by then.
+    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut Output) {
+        if let Some(kept) = self.kept.get_mut(node) {
+            kept.retry_at = out.at.now + DATA_RETRY;
+        }
+        self.order(node, self.inherited.get(node).copied(), out);
+    }
+}
+
+/// The same, on the clock of this process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kept {
+    /// Durable part.
+    pub data: KeptData,
+    /// The data is kept at least until this time.
+    pub until: Now,
+    /// The next step failed, and is not tried again before this time.
+    pub retry_at: Now,
+}

@@ -1,0 +1,488 @@
+//! Full copies, permits to prune, and the forecast for nodes that share a disk.
+
+use std::time::Duration;
+
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{DataBudget, Directive, Heartbeat, HistoryReport, Notice, Resources},
+};
+
+use super::{
+    disks::disk_warnings,
+    expiry,
+    retention::Retention,
+    review, serving,
+    types::{KeptData, Release},
+    volumes,
+};
+use crate::{
+    DiskWarning, Now,
+    cluster::{Cluster, tests::*},
+    kernel::{fleet::backoff::Urgency, handlers::heartbeats, recovery::Recovery},
+    types::{
+        disks::ShortVolume,
+        effect::{Effect, Moment, Output},
+        instance::{Crash, Exit},
+        ledger::Provenance,
+        node::{Leaving, NodeRecord},
+        rights::Standing,
+        stored::Stored,
+    },
+    views::status,
+};
+
+const GIB: u64 = 1 << 30;
+
+/// Four validators and node5 without a seat, each with a budget of 8 GiB, and the registry's store.
+struct Network {
+    state: Cluster,
+    now: Now,
+    beats: Vec<Heartbeat>,
+    stored: Stored,
+}
+
+impl Network {
+    fn new(used_gib: u64) -> Self {
+        let mut state = state(4);
+        state.kernel.rules.full_copies = Some(2);
+        let mut beats = Vec::new();
+        for i in 1..=5 {
+            beat(&mut state, AT, i, 100);
+            let node = state
+                .kernel
+                .nodes
+                .all_mut()
+                .get_mut(&NodeId::numbered(i.into()))
+                .unwrap();
+            node.live.stream = 1;
+            node.record.standing = Standing::Approved;
+            let beat = &mut node.live.beat.as_mut().unwrap().1;
+            let budget = DataBudget {
+                limit_bytes: 8 * GIB,
+                used_bytes: used_gib * GIB,
+            };
+            beat.history = Some(HistoryReport {
+                budget: Some(budget),
+                ..HistoryReport::default()
+            });
+            beats.push(beat.clone());
+        }
+        Self {
+            state,
+            now: AT,
+            beats,
+            stored: Stored::default(),
+        }
+    }
+
+    /// Two full copies have promised.
+    fn pruning() -> Self {
+        let mut network = Self::new(10);
+        network.history(1).full_copy = true;
+        network.history(2).full_copy = true;
+        network.round(&ALL);
+        network
+    }
+
+    fn history(&mut self, node: usize) -> &mut HistoryReport {
+        self.beats[node - 1].history.as_mut().unwrap()
+    }
+
+    fn record(&mut self, node: u64) -> &mut NodeRecord {
+        let nodes = self.state.kernel.nodes.all_mut();
+        &mut nodes.get_mut(&NodeId::numbered(node)).unwrap().record
+    }
+
+    /// Lets nodes report ten seconds later. Returns the directives that they get.
+    fn round(&mut self, nodes: &[u8]) -> Vec<(u8, Directive)> {
+        self.now += Duration::from_secs(10);
+        let (now, wall_ms) = (self.now, self.now.as_millis() as u64);
+        let recovery = Recovery::new(
+            Stored::default().recovery(),
+            self.state.kernel.rules.timings,
+        );
+        let mut out = Output::new(Moment { now, wall_ms }, 1);
+        for i in nodes {
+            let beat = &mut self.beats[usize::from(*i) - 1];
+            beat.seq = wall_ms;
+            heartbeats::heartbeat(
+                &mut self.state.kernel,
+                now,
+                wall_ms,
+                &key(*i).public(),
+                beat.clone(),
+            )
+            .unwrap();
+        }
+        let mut orders = Vec::new();
+        for i in nodes {
+            review(
+                &mut self.state.kernel,
+                &recovery,
+                &key(*i).public(),
+                &mut out,
+            );
+            let taken = self.state.kernel.nodes.take_orders(&member(*i).node_id);
+            orders.extend(taken.into_iter().map(|order| (*i, order)));
+        }
+        for effect in out.finish().0 {
+            if let Effect::Persist(write) = effect {
+                self.stored.write(&write).unwrap();
+            }
+        }
+        orders
+    }
+
+    /// Returns the height below which node4 may prune after another round.
+    fn permit(&mut self) -> Option<u64> {
+        self.round(&ALL).into_iter().find_map(|order| match order {
+            (4, Directive::Prune { below, .. }) => Some(below.0),
+            _ => None,
+        })
+    }
+
+    /// Returns the full copies in the store.
+    fn designated(&self) -> Vec<u64> {
+        let records = self.stored.nodes.values().filter(|record| record.full_copy);
+        records.map(|record| record.number).collect()
+    }
+
+    fn warnings(&self) -> Vec<DiskWarning> {
+        disk_warnings(&self.state.kernel, self.now, 0, &[])
+    }
+}
+
+const ALL: [u8; 5] = [1, 2, 3, 4, 5];
+type Change = fn(&mut Network);
+
+fn missing(have: usize, first_block_held: bool) -> DiskWarning {
+    DiskWarning::FullCopiesMissing {
+        have,
+        wanted: 2,
+        first_block_held,
+    }
+}
+
+fn disk_with(data_gib: u64, free_gib: u64) -> Resources {
+    Resources {
+        cpu_percent: 0,
+        memory_bytes: 0,
+        disk_free_bytes: free_gib * GIB,
+        disk_total_bytes: (data_gib + free_gib) * GIB,
+        disk_id: 0,
+        data_bytes: data_gib * GIB,
+        reads: None,
+        finality: None,
+    }
+}
+
+#[test]
+fn nobody_is_designated_before_a_budget_is_tight() {
+    let mut network = Network::new(5);
+    assert_eq!(
+        (network.round(&ALL), network.designated()),
+        (vec![], vec![])
+    );
+    assert_eq!(network.warnings(), []);
+    network.record(5).standing = Standing::Revoked;
+    network.history(5).budget.as_mut().unwrap().used_bytes = 9 * GIB;
+    assert_eq!(network.round(&ALL), [], "a stranger's report");
+}
+
+#[test]
+fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
+    let table: [(&str, Change, &[u64]); 8] = [
+        ("the oldest validators", |_| {}, &[1, 2]),
+        (
+            "a quorum by default",
+            |network| network.state.kernel.rules.full_copies = None,
+            &[1, 2, 3],
+        ),
+        (
+            "no budget",
+            |network| network.history(5).budget = None,
+            &[1, 5],
+        ),
+        (
+            "an earlier release",
+            |network| network.beats[0].history = None,
+            &[2, 3],
+        ),
+        (
+            "another zone",
+            |network| network.record(4).zone = "b".parse().ok(),
+            &[1, 4],
+        ),
+        (
+            "pruned",
+            |network| network.beats[1].oldest = Height(9),
+            &[1, 3],
+        ),
+        (
+            "a promise that the store lacks",
+            |network| network.history(4).full_copy = true,
+            &[1, 4],
+        ),
+        (
+            "a restored store",
+            |network| network.state.kernel.provenance = Provenance::Restored,
+            &[],
+        ),
+    ];
+    for (case, change, expected) in table {
+        let mut network = Network::new(6);
+        change(&mut network);
+        network.round(&ALL);
+        assert_eq!(network.designated(), expected, "{case}");
+    }
+}
+
+#[test]
+fn pruning_waits_for_the_promises() {
+    let mut network = Network::new(10);
+    let keep = [(1, Directive::KeepHistory), (2, Directive::KeepHistory)];
+    assert_eq!(network.round(&ALL), keep);
+    assert_eq!(network.round(&ALL), keep, "they may have been lost");
+    assert_eq!(network.warnings(), [missing(0, true)]);
+
+    network.history(1).full_copy = true;
+    network.history(2).full_copy = true;
+    network.history(3).budget.as_mut().unwrap().used_bytes = 8 * GIB;
+    let permit = Directive::Prune {
+        below: Height(100),
+        copies: vec![key(1).public(), key(2).public()],
+    };
+    assert_eq!(network.round(&ALL), [(4, permit.clone()), (5, permit)]);
+    let warnings = network.warnings();
+    assert!(
+        matches!(
+            warnings[..],
+            [DiskWarning::OverBudget {
+                used_mib: 10_240,
+                ..
+            }]
+        ),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn a_permit_covers_what_every_full_copy_holds() {
+    let table: [(&str, Change, Option<u64>); 8] = [
+        ("complete", |_| {}, Some(100)),
+        (
+            "lags",
+            |network| network.beats[1].height = Height(40),
+            Some(40),
+        ),
+        (
+            "backfills",
+            |network| network.beats[1].oldest = Height(2),
+            None,
+        ),
+        ("syncs", |network| network.beats[1].syncing = true, None),
+        ("damaged", |network| network.history(2).damaged = true, None),
+        (
+            "lost its data",
+            |network| network.beats[1].data_lost = true,
+            None,
+        ),
+        (
+            "rolled back",
+            |network| network.beats[1].history = None,
+            None,
+        ),
+        (
+            "leaves",
+            |network| network.record(2).leaving = Some(Leaving::Drain),
+            None,
+        ),
+    ];
+    for (case, change, expected) in table {
+        let mut network = Network::pruning();
+        change(&mut network);
+        assert_eq!(network.permit(), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_full_copy_gets_a_successor_after_a_long_silence_only() {
+    let mut network = Network::pruning();
+    for _ in 0..59 {
+        network.round(&[2, 3, 4, 5]);
+    }
+    assert_eq!(network.designated(), [1, 2]);
+    assert_eq!(network.round(&[2, 3, 4, 5]), [(3, Directive::KeepHistory)]);
+    assert_eq!(network.designated(), [1, 2, 3]);
+}
+
+#[test]
+fn a_successor_needs_room_for_the_largest_full_copy() {
+    let without_room = || {
+        let mut network = Network::pruning();
+        network.beats[0].resources = Some(disk_with(100, 100));
+        network.beats[2].resources = Some(disk_with(10, 2));
+        network.beats[3].resources = Some(disk_with(10, 100));
+        network.round(&ALL);
+        // Only the record of node1 still has its size.
+        network.record(1).leaving = Some(Leaving::Drain);
+        network.state.kernel.nodes.exited(&NodeId::numbered(1));
+        network.round(&ALL[1..]);
+        network
+    };
+    let mut network = without_room();
+    assert_eq!(network.designated(), [1, 2]);
+    assert_eq!(network.warnings(), [missing(1, true)]);
+    network.beats[3].resources = Some(disk_with(10, 120));
+    network.round(&ALL[1..]);
+    assert_eq!(network.designated(), [1, 2, 4]);
+
+    let mut network = without_room();
+    network.state.kernel.nodes.exited(&NodeId::numbered(3));
+    network.beats[2].resources = None;
+    network.round(&ALL[1..]);
+    assert_eq!(network.designated(), [1, 2], "node3 has just restarted");
+    for _ in 0..6 {
+        network.round(&ALL[1..]);
+    }
+    assert_eq!(network.designated(), [1, 2, 3], "it never reports sizes");
+}
+
+#[test]
+fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
+    let mut network = Network::new(10);
+    for beat in &mut network.beats[..4] {
+        beat.oldest = Height(60);
+    }
+    network.record(5).standing = Standing::Revoked;
+    assert_eq!(network.round(&ALL), [], "only a stranger holds it");
+    assert_eq!(network.warnings(), [missing(0, false)]);
+    network.record(5).standing = Standing::Approved;
+    network.beats[4].height = Height(0);
+    assert_eq!(network.round(&ALL), [], "a new node holds no block");
+    network.beats[4].height = Height(100);
+    network.round(&ALL);
+    assert_eq!(network.designated(), [1, 2]);
+}
+
+#[test]
+fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
+    let mut network = Network::pruning();
+    let kept = KeptData {
+        ordered: None,
+        node: NodeId::numbered(7),
+        voted: false,
+        archive: false,
+        conflict: false,
+        head: Height(50),
+        oldest: Height(1),
+        removed_ms: 0,
+        key_destroyed: true,
+        release: Release::None,
+    };
+    network.state.retention = Retention::restored([kept].into_iter(), Duration::ZERO, 0);
+    let is_needed = |network: &Network| {
+        let Network { state, now, .. } = network;
+        let serves = serving::serves_history(
+            &state.kernel,
+            &NodeId::numbered(5),
+            &state.kernel.verdicts(*now),
+        );
+        (serves, expiry::kept_shown(state, *now)[0].held_by.is_some())
+    };
+    // node5 was the second full copy. node2 has every block, and may prune at any time.
+    network.history(2).full_copy = false;
+    network.record(2).full_copy = false;
+    network.record(5).full_copy = true;
+    network.record(5).leaving = Some(Leaving::Drain);
+    network.beats[2].oldest = Height(60);
+    network.round(&ALL);
+    assert_eq!(is_needed(&network), (true, true));
+    network.history(2).full_copy = true;
+    network.round(&ALL);
+    assert_eq!(is_needed(&network), (false, false));
+}
+
+#[test]
+fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
+    let mut network = Network::pruning();
+    network.record(5).full_copy = true;
+    network.record(5).leaving = Some(Leaving::Drain);
+    let serves = |network: &Network| {
+        let Network { state, now, .. } = network;
+        serving::serves_history(
+            &state.kernel,
+            &NodeId::numbered(5),
+            &state.kernel.verdicts(*now),
+        )
+    };
+    // As after a restart of the registry.
+    for number in 1..=5 {
+        network.state.kernel.nodes.exited(&NodeId::numbered(number));
+    }
+    assert!(serves(&network), "nobody has reported");
+    network.round(&[1, 5]);
+    assert!(serves(&network), "one copy, and nobody backfills");
+    network.round(&ALL);
+    assert!(!serves(&network));
+}
+
+#[test]
+fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
+    let mut network = Network::new(1);
+    network.state.kernel.rules.disk_forecast_window = Duration::from_secs(720);
+    // node1 and node2 share a disk, which grows by 1 MB a round: 8.64 GB a day.
+    let mut free = 50_000_000_000;
+    let mut run = |network: &mut Network, rounds, step| {
+        for _ in 0..rounds {
+            free -= step;
+            for beat in &mut network.beats[..2] {
+                beat.resources = Some(Resources {
+                    cpu_percent: 0,
+                    memory_bytes: 0,
+                    disk_free_bytes: free,
+                    disk_total_bytes: 120 * GIB,
+                    disk_id: 7,
+                    data_bytes: GIB,
+                    reads: None,
+                    finality: None,
+                });
+            }
+            network.round(&[2, 1]);
+        }
+    };
+    run(&mut network, 10, 1_000_000);
+    network.beats[1].syncing = true;
+    run(&mut network, 10, 100_000_000);
+    let first = NodeId::numbered(1);
+    let status = status::status(&network.state, network.now, status::Overview::default());
+    assert_eq!(status.nodes[&first].disk_full_in_days, Some(5));
+    let warnings = network.warnings();
+    assert!(
+        matches!(warnings[..], [DiskWarning::DiskFillsUp { days: 5, .. }]),
+        "{warnings:?}"
+    );
+    let stored = network.stored.nodes[&first].growth.unwrap();
+    assert!(stored.disk.abs_diff(8_640_000_000) < 1_000, "{stored:?}");
+}
+
+#[test]
+fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
+    let mut state = state(4);
+    for (number, code) in [(1, "disk_full"), (2, "no_port")] {
+        let label = manage(&mut state, number);
+        let fault = Notice::new(code, "cannot start");
+        let exit = Exit::Crash(Crash::StartFailed { fault });
+        state
+            .kernel
+            .fleet
+            .exited(&label, exit, Urgency::Validator, &mut output());
+    }
+    let full = ShortVolume {
+        node: NodeId::numbered(1),
+        size: None,
+    };
+    assert_eq!(volumes::short(&state.kernel, AT), [full]);
+    beat(&mut state, AT, 1, 100);
+    assert_eq!(volumes::short(&state.kernel, AT), [], "it runs again");
+}

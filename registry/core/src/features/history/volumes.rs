@@ -1,0 +1,49 @@
+//! Volumes that run short of space.
+
+use std::time::Duration;
+
+use crate::{
+    Now,
+    kernel::{
+        nodes::{
+            Node,
+            disk::{self, DAY},
+        },
+        state::State,
+    },
+    types::disks::ShortVolume,
+};
+
+/// A volume that fills within this time is expanded early, before the warning about it is due.
+const EXPAND_BELOW: Duration = DAY.saturating_mul(10);
+/// Code with which a runtime says that a node exited for lack of space.
+const DISK_FULL: &str = "disk_full";
+
+/// Returns the volumes of managed nodes that are full, three quarters full, or half full and filling soon. Volumes never shrink,
+/// so a burst of load alone must not expand one.
+pub(crate) fn short(state: &State, now: Now) -> Vec<ShortVolume> {
+    let short = |node: &Node| {
+        let managed = state.fleet.managed_of(&node.record)?;
+        let Some((at, beat)) = &node.live.beat else {
+            let fault = managed.backoff.refusal()?;
+            return (fault.code == DISK_FULL && managed.is_wanted()).then(|| ShortVolume {
+                node: managed.record.label.clone(),
+                size: None,
+            });
+        };
+        let resources = beat.resources?;
+        let (used, size) = (disk::used(&resources), resources.disk_total_bytes);
+        let fills_soon = node
+            .live
+            .disk
+            .full_in()
+            .is_some_and(|time| time < EXPAND_BELOW);
+        let is_short = used > size / 4 * 3 || (used > size / 2 && fills_soon);
+        let is_current = now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
+        (is_short && is_current && managed.is_wanted()).then(|| ShortVolume {
+            node: managed.record.label.clone(),
+            size: Some(size),
+        })
+    };
+    state.nodes.all().values().filter_map(short).collect()
+}

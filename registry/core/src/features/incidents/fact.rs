@@ -1,0 +1,145 @@
+//! What an event means for incidents.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::{
+    Epoch, NodeId,
+    registry_api::{Event, IncidentStage, Notice},
+};
+
+use super::waits::Wait;
+use crate::types::{
+    logged::{AddedFor, FailureCause, LoggedEvent},
+    milestone::Opening,
+    reason::Stop,
+};
+
+/// An event with its time in milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Dated<'a> {
+    pub(super) event: &'a Event,
+    pub(super) ms: u64,
+}
+
+impl<'a> Dated<'a> {
+    pub(super) fn new(event: &'a Event) -> Option<Self> {
+        let time: jiff::Timestamp = event.time.parse().ok()?;
+        let ms = time.as_millisecond().try_into().ok()?;
+        Some(Self { event, ms })
+    }
+}
+
+/// An event that may open an incident. Stops by the registry, as in an upgrade, and drains are none.
+#[derive(Debug)]
+pub(crate) enum Trigger {
+    /// A node exited, was stopped, or is known to be faulty.
+    Failure(NodeId),
+    /// The registry does not hear a node, which need not be the node's fault.
+    Silence(NodeId),
+    /// A validator is to be replaced. For some causes, such as an unfit volume, this is the only event.
+    GivenUp(NodeId),
+    /// A recovery starts.
+    QuorumLost,
+}
+
+impl Trigger {
+    /// Returns the trigger in an event, with the event as its cause.
+    pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
+        let trigger = match LoggedEvent::of(event)? {
+            LoggedEvent::Faulty { node }
+            | LoggedEvent::Failed {
+                node,
+                why: FailureCause::Exited,
+            } => Self::Failure(node),
+            LoggedEvent::Failed {
+                node,
+                why: FailureCause::Silent,
+            } => Self::Silence(node),
+            LoggedEvent::Stopped { node, how } if how != Stop::Drained => Self::Failure(node),
+            LoggedEvent::Replacement { node } => Self::GivenUp(node),
+            LoggedEvent::BallotOpened {
+                why: Opening::QuorumLost,
+            } => Self::QuorumLost,
+            _ => return None,
+        };
+        Some((trigger, as_cause(event)))
+    }
+}
+
+fn as_cause(event: &Event) -> Notice {
+    Notice {
+        code: event.code.clone(),
+        message: event.message.clone(),
+        data: event.data.clone(),
+    }
+}
+
+/// The meaning of an event.
+#[derive(Debug)]
+pub(super) enum Fact {
+    /// A validator failed; without one, the quorum is lost.
+    Detected { node: Option<NodeId>, cause: Notice },
+    /// A node started, caught up or votes.
+    Reached { node: NodeId, stage: IncidentStage },
+    /// A node is added to replace a validator.
+    Added { node: NodeId, replaces: NodeId },
+    /// An epoch is in force.
+    Epoch { validators: BTreeSet<NodeId> },
+    /// Blocks stopped so long before the event.
+    Halted { cause: Notice, ago_ms: u64 },
+    /// Blocks have resumed.
+    Resumed,
+    /// A recovery opened a ballot.
+    Ballot,
+    /// A recovery signed its record.
+    RecoverySigned,
+    /// A recovery ended without a record, or the registry restarted.
+    RecoveryEnded,
+    /// The effect of an incident on clients is known.
+    Measured { incident: u64, wait: Wait },
+}
+
+/// Returns the epoch that came into force with an event.
+pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
+    match LoggedEvent::of(event)? {
+        LoggedEvent::EpochInForce { epoch, .. } => Some(epoch),
+        _ => None,
+    }
+}
+
+impl Fact {
+    pub(super) fn of(event: &Event) -> Option<Self> {
+        let reached = |node, stage| Self::Reached { node, stage };
+        Some(match LoggedEvent::of(event)? {
+            LoggedEvent::IncidentDetected { node, cause } => Self::Detected { node, cause },
+            LoggedEvent::Spawned { node } => reached(node, IncidentStage::Started),
+            LoggedEvent::CaughtUp { node } => reached(node, IncidentStage::Synced),
+            LoggedEvent::StartedVoting { node } => reached(node, IncidentStage::Voting),
+            LoggedEvent::NodeAdded {
+                node,
+                why: AddedFor::Failed { node: replaces } | AddedFor::Leaving { node: replaces },
+            } => Self::Added { node, replaces },
+            LoggedEvent::GenesisFormed { validators }
+            | LoggedEvent::EpochInForce { validators, .. } => Self::Epoch { validators },
+            LoggedEvent::BlocksStopped { seconds, .. } => Self::Halted {
+                cause: as_cause(event),
+                ago_ms: seconds.saturating_mul(1_000),
+            },
+            LoggedEvent::BlocksResumed { .. } => Self::Resumed,
+            LoggedEvent::BallotOpened { .. } => Self::Ballot,
+            LoggedEvent::RecordSigned {} => Self::RecoverySigned,
+            LoggedEvent::Started {}
+            | LoggedEvent::QuorumReturned
+            | LoggedEvent::GivenUp {}
+            | LoggedEvent::TakenOver { sealed: false } => Self::RecoveryEnded,
+            LoggedEvent::IncidentMeasured {
+                incident,
+                longest_wait_ms,
+            } => Self::Measured {
+                incident,
+                wait: longest_wait_ms,
+            },
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,326 @@
+//! Keeps incidents and samples up to date. Nothing here affects a decision of the registry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axolotl_common::{
+    Member, NodeId, PublicKey, SignedRecord,
+    registry_api::{
+        ClientImpact, Event, IncidentStage, IncidentsResponse, NodeState, SampleRange,
+        SamplesResponse,
+    },
+};
+
+use super::{
+    Incidents, RELAPSE_MS, Timeline, Trigger,
+    samples::{NodeReading, Samples, Worst},
+    waits::{self, WaitMeter, Waits, median},
+};
+use crate::{
+    Now,
+    features::incidents,
+    kernel::{
+        nodes::{Node, liveness::Verdicts},
+        observe::seats,
+        planner::observed::Condition,
+        state::State,
+    },
+    types::{
+        effect::{Effect, Moment, Output},
+        occurrence::Occurrence,
+    },
+};
+
+/// A measurement extends this far beyond the end of its incident, milliseconds, to include the first block after it.
+const AFTERMATH_MS: u64 = 1_000;
+
+/// Incidents and samples.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    incidents: Incidents,
+    samples: Samples,
+    waits: Waits,
+    /// A meter for each incident that is open or may relapse, by its number.
+    meters: BTreeMap<u64, WaitMeter>,
+    /// Whether the stored events are yet to be compared with the state.
+    is_restored: bool,
+    /// Wall clock of the last sample.
+    sampled_ms: u64,
+    /// Fewest validators that voted when an incident was detected since then.
+    fewest_voting: Option<usize>,
+}
+
+impl Monitor {
+    /// Restores the incidents from the stored events, oldest first.
+    pub(crate) fn restored(state: &State, events: &[Event]) -> Self {
+        let mut incidents = Incidents::new(validators_before(state, events));
+        for event in events {
+            // The registry that emitted them has counted these for its metrics.
+            incidents.follow(event);
+        }
+        Self {
+            incidents,
+            samples: Samples::default(),
+            waits: Waits::default(),
+            meters: BTreeMap::new(),
+            is_restored: !events.is_empty(),
+            sampled_ms: 0,
+            fewest_voting: None,
+        }
+    }
+
+    /// Takes in the heartbeat that was just accepted from this key.
+    pub(crate) fn heard(&mut self, state: &State, key: &PublicKey, at: Moment) {
+        let node = state.nodes.by_key(key);
+        let node = node.filter(|node| member_of(state, node).is_some());
+        if let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) {
+            self.waits.record(at.wall_ms, beat);
+            for meter in self.meters.values_mut() {
+                meter.update(&self.waits, &beat.node_id);
+            }
+        }
+    }
+
+    /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
+    pub(crate) fn review(&mut self, state: &State, verdicts: &Verdicts, out: &mut Output) {
+        let at = out.at;
+        let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
+        let mut followed = self.follow(out, 0);
+        if std::mem::take(&mut self.is_restored) {
+            self.repeat_lost_epoch(state, out);
+            followed = self.follow(out, followed);
+        }
+        for (trigger, cause) in triggers {
+            if matches!(&trigger, Trigger::Silence(node) if is_excused(state, node, at.now)) {
+                continue;
+            }
+            if let Trigger::Silence(node) | Trigger::Failure(node) = &trigger
+                && state.is_cordoned(node)
+            {
+                continue;
+            }
+            if let Some(detected) = self.incidents.detect(trigger, cause) {
+                out.event(&detected);
+                followed = self.follow(out, followed);
+                let readings = readings(state, verdicts, at.now);
+                let voting = readings.iter().filter(|reading| reading.votes).count();
+                self.fewest_voting = Some(self.fewest_voting.map_or(voting, |n| n.min(voting)));
+            }
+        }
+        for (node, stage) in self.incidents.awaited() {
+            match stage {
+                IncidentStage::Synced if is_synced(state, verdicts, &node) => {
+                    out.event(&Occurrence::CaughtUp { node });
+                }
+                IncidentStage::Voting if is_healed(state, verdicts, &node, at.now) => {
+                    out.event(&Occurrence::StartedVoting { node });
+                }
+                _ => {}
+            }
+        }
+        followed = self.follow(out, followed);
+        self.measure(state, out);
+        self.follow(out, followed);
+        if self.samples.is_due(at.now) {
+            self.sample(state, verdicts, at);
+        }
+    }
+
+    /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
+    fn repeat_lost_epoch(&self, state: &State, out: &mut Output) {
+        let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
+            return;
+        };
+        let labels = set.members().iter().map(|member| member.node_id.clone());
+        if labels.clone().collect::<BTreeSet<_>>() != *self.incidents.validators() {
+            out.event(&Occurrence::EpochInForce {
+                epoch: set.epoch(),
+                validators: labels.collect(),
+                quorum: set.quorum(),
+            });
+        }
+    }
+
+    /// Passes on the events of this turn, except for the first `skipped`. Returns the number of all.
+    fn follow(&mut self, out: &mut Output, skipped: usize) -> usize {
+        let events = out.events().skip(skipped);
+        let completed: Vec<_> = events
+            .flat_map(|event| self.incidents.follow(event))
+            .collect();
+        for count in completed {
+            out.push(Effect::Count(count));
+        }
+        out.events().count()
+    }
+
+    /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
+    fn measure(&mut self, state: &State, out: &mut Output) {
+        let at = out.at;
+        let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
+        let mut before = std::mem::take(&mut self.meters);
+        for timeline in self.incidents.timelines() {
+            let incident = timeline.id();
+            let ended = timeline.ended_ms();
+            let meter = match (before.remove(&incident), ended) {
+                (_, Some(ended)) if at.wall_ms >= ended + RELAPSE_MS => continue,
+                (Some(meter), _) => meter,
+                (None, None) => WaitMeter::new(onset_ms(state, timeline, at), &self.waits),
+                (None, Some(_)) => continue,
+            };
+            if let Some(ended) = ended.filter(|_| !timeline.is_measured()) {
+                let witnesses = || meter.witnesses(&self.waits, timeline.nodes());
+                let covers_end = |(_, until): &(_, u64)| *until >= ended + AFTERMATH_MS;
+                let is_due = at.wall_ms >= ended + timeout || witnesses().all(|w| covers_end(&w));
+                let waits = witnesses().filter(covers_end).map(|(wait, _)| wait);
+                if let Some(longest_wait_ms) = median(waits).filter(|_| is_due) {
+                    out.event(&Occurrence::IncidentMeasured {
+                        incident,
+                        longest_wait_ms,
+                    });
+                }
+            }
+            self.meters.insert(incident, meter);
+        }
+    }
+
+    fn sample(&mut self, state: &State, verdicts: &Verdicts, at: Moment) {
+        // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
+        let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
+        let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
+        let runs = self.waits.runs().values();
+        let wait = median(runs.filter_map(|run| run.longest_after(since)));
+        let worst = Worst {
+            wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
+            voting: self.fewest_voting.take(),
+        };
+        let readings = readings(state, verdicts, at.now);
+        self.samples.take(at.now, &readings, worst);
+    }
+
+    /// `GET /incidents`.
+    pub(crate) fn incidents(&self) -> IncidentsResponse {
+        let shown = |timeline: &Timeline| {
+            let so_far = self.meters.get(&timeline.id()).and_then(|meter| {
+                let witnesses = meter.witnesses(&self.waits, timeline.nodes());
+                median(witnesses.map(|(wait, _)| wait))
+            });
+            timeline.shown(so_far.map(|longest_wait_ms| ClientImpact {
+                longest_wait_ms,
+                complete: false,
+            }))
+        };
+        let newest_first = self.incidents.timelines().iter().rev();
+        IncidentsResponse {
+            incidents: newest_first.map(shown).collect(),
+        }
+    }
+
+    /// `GET /samples`.
+    pub(crate) fn samples(
+        &self,
+        at: Moment,
+        range: SampleRange,
+        nodes: Option<&[NodeId]>,
+    ) -> SamplesResponse {
+        self.samples.shown(at, range, nodes)
+    }
+}
+
+/// Returns the heartbeats of the nodes that report now. Strangers are left out: they could crowd out the others.
+fn readings<'a>(state: &'a State, verdicts: &Verdicts, now: Now) -> Vec<NodeReading<'a>> {
+    let max_age = 2 * state.rules.timings.heartbeat_interval;
+    let reading = |node: &'a Node| {
+        let (at, beat) = node.live.beat.as_ref()?;
+        let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_news(*at, now);
+        (is_fresh && state.is_trusted(&node.record)).then(|| NodeReading {
+            beat,
+            at: *at,
+            is_validator: member_of(state, node).is_some(),
+            votes: condition(state, verdicts, node, now).is_some_and(|is| is.votes()),
+        })
+    };
+    state.nodes.all().values().filter_map(reading).collect()
+}
+
+/// Whether a node's silence is no sign of its failure: it is being upgraded, or the registry hears no other validator either.
+/// If it has failed after all, the decision to replace it opens the incident.
+fn is_excused(state: &State, label: &NodeId, now: Now) -> bool {
+    let nodes = state.nodes.all();
+    let instance = nodes
+        .get(label)
+        .and_then(|node| node.record.instance.as_ref());
+    let until = instance.and_then(|instance| state.claims.excused_until(instance));
+    let others = nodes.values().filter(|node| node.record.label != *label);
+    let mut others = others
+        .filter(|node| member_of(state, node).is_some())
+        .peekable();
+    let is_heard = |node: &Node| {
+        node.live
+            .heard
+            .is_some_and(|at| state.rules.is_news(at, now))
+    };
+    let is_isolated = others.peek().is_some() && !others.any(is_heard);
+    is_isolated || until.is_some_and(|until| now < until)
+}
+
+/// Returns the validators before the first of these events.
+fn validators_before(state: &State, events: &[Event]) -> BTreeSet<NodeId> {
+    let Some(chain) = state.membership.chain() else {
+        return BTreeSet::new();
+    };
+    let first_change = events.iter().find_map(incidents::epoch_of);
+    let previous = first_change.and_then(|epoch| {
+        let succeeds = chain.records.get(&epoch)?.record.succeeds;
+        let reference = chain.document.chain();
+        let mut earlier = chain.records.range(..epoch).map(|(_, signed)| signed);
+        earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == succeeds)
+    });
+    let members = previous.map_or(chain.validators.members(), |signed| &signed.record.members);
+    let labels = members.iter().map(|member| member.node_id.clone());
+    labels.collect()
+}
+
+/// Returns the earliest time at which the failure may have occurred: the last sign that its validators worked.
+fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
+    let last_sign = |node: &Node| {
+        let silence = state.conduct.silences().get(&node.record.public_key);
+        let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote));
+        let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
+        let last_vote = at.wall_ms.saturating_sub(without_votes);
+        node.live
+            .heard_ms
+            .max(node.record.registered_ms)
+            .min(last_vote)
+    };
+    let nodes = timeline.nodes().iter();
+    let nodes = nodes.filter_map(|label| state.nodes.all().get(label));
+    let detected = timeline.detected_ms();
+    let onset = nodes.map(last_sign).fold(detected, u64::min);
+    onset.max(detected.saturating_sub(waits::KEPT_MS))
+}
+
+fn member_of<'a>(state: &'a State, node: &Node) -> Option<&'a Member> {
+    let validators = &state.membership.chain()?.validators;
+    validators.member(&node.record.public_key)
+}
+
+/// Returns the condition of a validator, as the planner sees it.
+fn condition(state: &State, verdicts: &Verdicts, node: &Node, now: Now) -> Option<Condition> {
+    let member = member_of(state, node)?;
+    Some(seats::seat(state, member, verdicts, None, now).condition)
+}
+
+fn is_synced(state: &State, verdicts: &Verdicts, label: &NodeId) -> bool {
+    let (node, verdict) = (state.nodes.all().get(label), verdicts.get(label));
+    node.is_some_and(|node| node.live.caught_up_since.is_some())
+        && verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
+}
+
+/// Whether a validator has caught up and votes, and is not about to be replaced.
+fn is_healed(state: &State, verdicts: &Verdicts, label: &NodeId, now: Now) -> bool {
+    let node = state.nodes.all().get(label);
+    let node = node.filter(|_| is_synced(state, verdicts, label));
+    node.and_then(|node| condition(state, verdicts, node, now)) == Some(Condition::Live)
+}
+
+#[cfg(test)]
+mod tests;

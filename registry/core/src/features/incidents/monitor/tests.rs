@@ -1,0 +1,152 @@
+//! Incidents of a core whose validators send heartbeats.
+
+use axolotl_common::{
+    NodeId,
+    registry_api::{ClientImpact, IncidentStage, Resolution, SampleRange},
+};
+use serde_json::json;
+
+use crate::inputs::{
+    Core,
+    tests::{
+        cluster::{Cluster, disk},
+        *,
+    },
+};
+
+fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> {
+    Some(ClientImpact {
+        longest_wait_ms,
+        complete,
+    })
+}
+
+#[test]
+fn a_restart_has_its_timeline_and_outlives_the_registry() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    cluster.everybody(Some(9_000));
+    cluster.crash_the_last();
+    // One validator lags, and the restarted one waited for its own sync.
+    cluster.round(&[
+        (1, Some(310)),
+        (2, Some(300)),
+        (3, Some(4_000)),
+        (4, Some(5_000)),
+    ]);
+    let ended = cluster.incident();
+    let stages: Vec<_> = ended.timeline.iter().map(|step| step.stage).collect();
+    let expected = [
+        IncidentStage::Detected,
+        IncidentStage::Started,
+        IncidentStage::Synced,
+        IncidentStage::Voting,
+    ];
+    assert_eq!(stages, expected);
+    assert_eq!(ended.resolution, Some(Resolution::Restart));
+    assert_eq!(ended.impact, impact(Some(310), false));
+
+    cluster.everybody(Some(60));
+    cluster.everybody(Some(7_000));
+    let measured = cluster.incident();
+    assert_eq!(measured.impact, impact(Some(310), true));
+    let codes = cluster.events.iter().map(|event| event.code.as_str());
+    let own = [
+        "incident_detected",
+        "caught_up",
+        "started_voting",
+        "incident_measured",
+    ];
+    assert_eq!(
+        codes.filter(|code| own.contains(code)).collect::<Vec<_>>(),
+        own
+    );
+
+    cluster.restart_registry();
+    assert_eq!(cluster.incident(), measured);
+}
+
+#[test]
+fn a_stall_before_the_detection_counts_and_an_idle_chain_has_none() {
+    for wait in [Some(650), None] {
+        let mut disk = disk();
+        let mut cluster = Cluster::start(&mut disk);
+        cluster.everybody(None);
+        cluster.without_the_last(wait);
+        assert_eq!(cluster.life.core.incidents().incidents, []);
+        (0..3).for_each(|_| cluster.without_the_last(None));
+        assert_eq!(cluster.incident().impact, impact(wait, false));
+        (0..2).for_each(|_| cluster.everybody(None));
+        let incident = cluster.incident();
+        assert_eq!(incident.resolution, Some(Resolution::Return));
+        assert_eq!(incident.impact, impact(wait, true));
+    }
+}
+
+#[test]
+fn nothing_is_claimed_about_a_time_without_reports() {
+    let lose_heartbeats = |cluster: &mut Cluster<'_>| cluster.seq = cluster.seq.map(|seq| seq + 1);
+    let interruptions: [fn(&mut Cluster<'_>); 2] =
+        [lose_heartbeats, |cluster| cluster.restart_registry()];
+    for interrupt in interruptions {
+        let mut disk = disk();
+        let mut cluster = Cluster::start(&mut disk);
+        cluster.everybody(None);
+        cluster.crash_the_last();
+        interrupt(&mut cluster);
+        assert_eq!(cluster.incident().resolution, None);
+        (0..5).for_each(|_| cluster.everybody(Some(50)));
+        let incident = cluster.incident();
+        assert_eq!(incident.resolution, Some(Resolution::Restart));
+        assert_eq!(incident.impact, None);
+    }
+}
+
+#[test]
+fn heartbeats_become_samples() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    (0..3).for_each(|_| cluster.everybody(Some(40)));
+    cluster.crash_the_last();
+    (0..2).for_each(|_| cluster.everybody(Some(700)));
+    (0..4).for_each(|_| cluster.without_the_last(None));
+    let Life { core, at, .. } = &cluster.life;
+    let samples = core.samples(*at, SampleRange::TenMinutes, None);
+    // The crash lies between two samples, and shows nevertheless.
+    assert_eq!(samples.chain.voting[2..4], [Some(4), Some(3)]);
+    assert_eq!(samples.chain.longest_wait_ms[2..4], [Some(40), Some(700)]);
+    assert_eq!(samples.chain.longest_wait_ms[5], Some(0));
+    assert_eq!(samples.nodes[3].pending[3..], [Some(0), None, None]);
+}
+
+#[test]
+fn a_registry_that_hears_nobody_blames_nobody() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    (0..4).for_each(|_| cluster.round(&[]));
+    cluster.input(Core::wake);
+    let failed = cluster.events.iter().filter(|event| event.code == "failed");
+    assert_eq!(failed.count(), usize::from(NODES));
+    cluster.everybody(None);
+    assert_eq!(cluster.life.core.incidents().incidents, []);
+}
+
+#[test]
+fn an_epoch_that_the_log_lacks_is_announced_again() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    let mut older = cluster.events[0].clone();
+    older.code = "epoch_in_force".to_owned();
+    older.data = Some(json!({ "epoch": 0, "validators": ["node1", "node2", "node3", "node9"] }));
+    cluster.events = vec![older];
+    cluster.restart_registry();
+    cluster.everybody(None);
+    let epochs = cluster
+        .events
+        .iter()
+        .filter(|event| event.code == "epoch_in_force");
+    assert_eq!(epochs.count(), 2);
+    cluster.life.reconcile(&mut cluster.machine).unwrap();
+    (0..4).for_each(|_| cluster.without_the_last(None));
+    assert_eq!(cluster.incident().nodes, [NodeId::numbered(4)]);
+}

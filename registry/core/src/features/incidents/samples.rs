@@ -1,0 +1,287 @@
+//! A day of samples of the chain and its nodes, for `GET /samples`.
+//!
+//! The last hour is kept every 10 s and the last day every 5 minutes. A node takes (360 + 288) rows × 8 values × 2 bytes =
+//! 10,368 bytes from its first sample on, and at most [`MAX_SAMPLED_NODES`] are kept: 3 MB. A new node takes the place of the one
+//! that departed first. Samples live in memory only, and are numbered by the monotonic clock.
+
+mod series;
+
+use std::collections::BTreeMap;
+
+use axolotl_common::{
+    NodeId,
+    membership::MAX_MEMBERS,
+    registry_api::{ChainSeries, Heartbeat, MAX_SPARES, NodeSeries, SampleRange, SamplesResponse},
+};
+
+use self::series::{
+    COARSE_ROWS, FINE_ROWS,
+    Rollup::{self, Max, Mean, Min},
+    SAMPLE_INTERVAL, SAMPLES_PER_COARSE_ROW, SAMPLES_PER_DAY, Series, Tier,
+};
+use super::waits::median;
+use crate::{
+    Now,
+    features::scaling::types::MAX_OBSERVERS,
+    types::{effect::Moment, text::rfc3339},
+};
+
+/// Nodes that are joining or have departed, beside the largest fleet.
+const EXTRA_NODES: usize = 16;
+/// Most nodes with samples.
+const MAX_SAMPLED_NODES: usize = MAX_MEMBERS + MAX_OBSERVERS + MAX_SPARES as usize + EXTRA_NODES;
+/// Most bytes of all samples.
+const MAX_BYTES: usize = 3_000_000;
+/// Most nodes in one response: more lines cannot be distinguished in a plot, and a response stays below 300 kB.
+const MAX_NODES_SHOWN: usize = 10;
+
+const NODE_ROLLUPS: [Rollup; 8] = [Mean, Max, Min, Max, Mean, Max, Mean, Max];
+const CHAIN_ROLLUPS: [Rollup; 6] = [Mean, Mean, Min, Max, Max, Max];
+/// The base fee is stored in wei and in this unit, because one column ends at 2,000 gwei.
+const MWEI: u64 = 1_000_000;
+/// Sizes are stored in KiB.
+const KIB: u64 = 1 << 10;
+/// Rates are stored per 1,000 s.
+const RATE_SCALE: u64 = 1_000;
+
+const _: () = assert!(MAX_SAMPLED_NODES * Series::<8>::BYTES + Series::<6>::BYTES <= MAX_BYTES);
+
+/// The last heartbeat of a running node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeReading<'a> {
+    pub(crate) beat: &'a Heartbeat,
+    /// When it arrived.
+    pub(crate) at: Now,
+    pub(crate) is_validator: bool,
+    pub(crate) votes: bool,
+}
+
+/// The worst that was seen since the last sample, where it is known.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Worst {
+    /// Longest wait for a block.
+    pub(crate) wait_ms: Option<u64>,
+    /// Fewest validators that voted.
+    pub(crate) voting: Option<usize>,
+}
+
+/// The counters of a validator, from which rates follow.
+#[derive(Clone, Copy, Debug)]
+struct Counters {
+    at: Now,
+    incarnation: u64,
+    height: u64,
+    transactions: Option<u64>,
+}
+
+impl Counters {
+    fn of(reading: &NodeReading<'_>) -> Self {
+        Self {
+            at: reading.at,
+            incarnation: reading.beat.incarnation,
+            height: reading.beat.height.0,
+            transactions: reading.beat.commits.map(|commits| commits.transactions),
+        }
+    }
+
+    /// Returns how fast a counter grew since an earlier heartbeat of the same process.
+    fn rate(self, before: Self, counter: fn(Self) -> Option<u64>) -> Option<u64> {
+        let elapsed = self.at.checked_sub(before.at)?.as_millis() as u64;
+        let grown = counter(self)?.checked_sub(counter(before)?)?;
+        let scaled = grown.saturating_mul(RATE_SCALE * 1_000);
+        let rate = scaled.checked_div(elapsed);
+        rate.filter(|_| self.incarnation == before.incarnation)
+    }
+}
+
+#[derive(Debug)]
+struct NodeSamples {
+    series: Series<8>,
+    is_validator: bool,
+}
+
+/// The samples of the last day.
+#[derive(Debug)]
+pub(crate) struct Samples {
+    chain: Series<6>,
+    nodes: BTreeMap<NodeId, NodeSamples>,
+    /// Counters of the validators that voted at the last sample.
+    counters: BTreeMap<NodeId, Counters>,
+}
+
+impl Default for Samples {
+    fn default() -> Self {
+        Self {
+            chain: Series::new(),
+            nodes: BTreeMap::new(),
+            counters: BTreeMap::new(),
+        }
+    }
+}
+
+/// Returns the number of the sample that is due at a time.
+fn sample_at(now: Now) -> u64 {
+    now.as_secs() / SAMPLE_INTERVAL.as_secs()
+}
+
+/// Returns a node's values in the order of [`NODE_ROLLUPS`].
+fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
+    let resources = beat.resources;
+    let finality = resources.and_then(|resources| resources.finality);
+    let reads = resources.and_then(|resources| resources.reads);
+    [
+        resources.map(|resources| resources.cpu_percent.into()),
+        resources.map(|resources| resources.memory_bytes / KIB),
+        resources.map(|resources| resources.disk_free_bytes / KIB),
+        Some(beat.tx_pool_size.saturating_sub(beat.tx_pool_queued) as u64),
+        finality.map(|finality| finality.p50_ms.into()),
+        finality.map(|finality| finality.p99_ms.into()),
+        resources.map(|_| reads.map_or(0, |reads| reads.per_second.into())),
+        reads.map(|reads| reads.p99_ms.into()),
+    ]
+}
+
+impl Samples {
+    /// Whether the next sample is due. None is taken at the start, when no node has reported yet.
+    pub(crate) fn is_due(&self, now: Now) -> bool {
+        sample_at(now) > self.chain.newest()
+    }
+
+    /// Takes a sample of the running nodes.
+    pub(crate) fn take(&mut self, now: Now, readings: &[NodeReading<'_>], worst: Worst) {
+        let sample = sample_at(now);
+        let voters = readings.iter().filter(|reading| reading.votes);
+        let base_fee = median(voters.clone().filter_map(|voter| voter.beat.base_fee));
+        let counters = voters.map(|voter| (voter.beat.node_id.clone(), Counters::of(voter)));
+        let before = std::mem::replace(&mut self.counters, counters.collect());
+        let rate = |counter: fn(Counters) -> Option<u64>| {
+            let counters = self.counters.iter();
+            median(counters.filter_map(|(node, now)| now.rate(*before.get(node)?, counter)))
+        };
+        let chain = [
+            rate(|counters| Some(counters.height)),
+            rate(|counters| counters.transactions),
+            Some(self.counters.len().min(worst.voting.unwrap_or(usize::MAX)) as u64),
+            worst.wait_ms,
+            base_fee,
+            base_fee.map(|wei| wei / MWEI),
+        ];
+        self.chain.put(sample, chain, CHAIN_ROLLUPS);
+
+        self.nodes
+            .retain(|_, node| node.series.newest() + SAMPLES_PER_DAY > sample);
+        // Known nodes come first, so that a new one never displaces a node that runs.
+        let mut readings = readings.to_vec();
+        readings.sort_by_key(|reading| {
+            let is_new = !self.nodes.contains_key(&reading.beat.node_id);
+            (is_new, !reading.is_validator)
+        });
+        for reading in &readings {
+            if let Some(node) = self.place_for(reading, sample) {
+                node.is_validator = reading.is_validator;
+                node.series
+                    .put(sample, values_of(reading.beat), NODE_ROLLUPS);
+            }
+        }
+    }
+
+    /// Returns the samples of a node. When all places are taken, the node that departed first is dropped. If none has departed,
+    /// only a validator gets a place: that of a node without a seat.
+    fn place_for(&mut self, reading: &NodeReading<'_>, sample: u64) -> Option<&mut NodeSamples> {
+        let label = &reading.beat.node_id;
+        if !self.nodes.contains_key(label) && self.nodes.len() >= MAX_SAMPLED_NODES {
+            let rank = |node: &NodeSamples| (node.series.newest(), node.is_validator);
+            let (dropped, lowest) = self.nodes.iter().min_by_key(|(_, node)| rank(node))?;
+            if rank(lowest) >= (sample, reading.is_validator) {
+                return None;
+            }
+            let dropped = dropped.clone();
+            self.nodes.remove(&dropped);
+        }
+        let new = || NodeSamples {
+            series: Series::new(),
+            is_validator: false,
+        };
+        Some(self.nodes.entry(label.clone()).or_insert_with(new))
+    }
+
+    /// Returns the labels of the nodes with a sample since this one: validators, other running nodes, then departed ones.
+    fn available(&self, since: u64) -> Vec<NodeId> {
+        let nodes = self.nodes.iter();
+        let mut nodes: Vec<_> = nodes
+            .filter(|(_, node)| node.series.newest() >= since)
+            .collect();
+        nodes.sort_by_key(|(label, node)| {
+            let age = self.chain.newest() - node.series.newest();
+            (age, !node.is_validator, label.number())
+        });
+        nodes.into_iter().map(|(label, _)| label.clone()).collect()
+    }
+
+    /// Returns the series of the chain and of the `wanted` nodes, by default of those that are available first.
+    pub(crate) fn shown(
+        &self,
+        at: Moment,
+        range: SampleRange,
+        wanted: Option<&[NodeId]>,
+    ) -> SamplesResponse {
+        let (tier, per_row, count) = match range {
+            SampleRange::TenMinutes => (Tier::Fine, 1, FINE_ROWS / 6),
+            SampleRange::Hour => (Tier::Fine, 1, FINE_ROWS),
+            // The last hour is all that there is.
+            _ if self.chain.newest() < FINE_ROWS => (Tier::Fine, 1, FINE_ROWS),
+            SampleRange::SixHours => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS / 4),
+            SampleRange::Day => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS),
+        };
+        let end = self.chain.newest() / per_row + 1;
+        let rows = end.saturating_sub(count)..end;
+        let step_s = per_row * SAMPLE_INTERVAL.as_secs();
+        let age = at.now.saturating_sub(Now::from_secs(rows.start * step_s));
+
+        let of_chain = |column| {
+            rows.clone()
+                .map(move |row| self.chain.get(tier, row, column))
+        };
+        let per_second = |rate: Option<u64>| Some(rate? as f64 / RATE_SCALE as f64);
+        let base_fee =
+            |(wei, mwei): (Option<u64>, Option<u64>)| wei.max(mwei.map(|mwei| mwei * MWEI));
+        let of_node = |(id, node): (&NodeId, &NodeSamples)| {
+            let values = |column, unit: u64| -> Vec<Option<u64>> {
+                let value = |row| Some(node.series.get(tier, row, column)? * unit);
+                rows.clone().map(value).collect()
+            };
+            NodeSeries {
+                id: id.clone(),
+                cpu_percent: values(0, 1),
+                memory_bytes: values(1, KIB),
+                disk_free_bytes: values(2, KIB),
+                pending: values(3, 1),
+                finality_p50_ms: values(4, 1),
+                finality_p99_ms: values(5, 1),
+                reads_per_second: values(6, 1),
+                read_p99_ms: values(7, 1),
+            }
+        };
+        let available = self.available(rows.start * per_row);
+        let is_wanted = |label: &&NodeId| wanted.is_none_or(|wanted| wanted.contains(label));
+        let chosen = available.iter().filter(is_wanted).take(MAX_NODES_SHOWN);
+        let chosen = chosen.filter_map(|label| self.nodes.get_key_value(label));
+        SamplesResponse {
+            start: rfc3339(at.wall_ms.saturating_sub(age.as_millis() as u64)),
+            now: rfc3339(at.wall_ms),
+            step_s,
+            chain: ChainSeries {
+                blocks_per_second: of_chain(0).map(per_second).collect(),
+                transactions_per_second: of_chain(1).map(per_second).collect(),
+                voting: of_chain(2).collect(),
+                longest_wait_ms: of_chain(3).collect(),
+                base_fee_wei: of_chain(4).zip(of_chain(5)).map(base_fee).collect(),
+            },
+            nodes: chosen.map(of_node).collect(),
+            available,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,407 @@
+//! Logs are written as [`Occurrence`]s, so that a renamed code or field fails here.
+
+use IncidentStage::{Detected, QuorumLost, Seated, Started, Synced, Voting};
+use axolotl_common::{
+    ChainId, Epoch, Height,
+    recovery::{Ballot, RegistryStart, StartId},
+    registry_api::{Incident, Resolution, RuntimeInfo, Symptom, SymptomCode},
+};
+
+use super::{timeline::MAX_STEPS, *};
+use crate::{
+    Now,
+    types::{
+        effect::{Moment, Output},
+        instance::Crash,
+        milestone::{Milestone, Opening, Staging},
+        plan::{Need, Waiting},
+        reason::{Reason, Stop},
+    },
+};
+
+fn node(number: u64) -> NodeId {
+    NodeId::numbered(number)
+}
+
+fn exited(number: u64) -> Occurrence {
+    Occurrence::Exited {
+        node: node(number),
+        how: Crash::Signal { signal: 9 },
+        wait_ms: 250,
+        crashes: 1,
+    }
+}
+
+fn failed(number: u64, why: Reason) -> Occurrence {
+    let node = node(number);
+    Occurrence::Failed { node, why }
+}
+
+fn silent(number: u64) -> Occurrence {
+    failed(number, Reason::Silent { seconds: Some(15) })
+}
+
+fn restarted(number: u64) -> Occurrence {
+    let (node, runtime) = (node(number), RuntimeInfo::Process { pid: 1 });
+    Occurrence::Restarted { node, runtime }
+}
+
+fn spawned(number: u64) -> Occurrence {
+    let (node, runtime) = (node(number), RuntimeInfo::Process { pid: 1 });
+    Occurrence::Spawned { node, runtime }
+}
+
+fn added(number: u64, replaces: u64) -> Occurrence {
+    let why = Need::Failed {
+        node: node(replaces),
+        why: Reason::CrashLoop,
+    };
+    let node = node(number);
+    Occurrence::NodeAdded { node, why }
+}
+
+fn synced(number: u64) -> Occurrence {
+    Occurrence::CaughtUp { node: node(number) }
+}
+
+fn voting(number: u64) -> Occurrence {
+    Occurrence::StartedVoting { node: node(number) }
+}
+
+fn epoch(validators: &[u64]) -> Occurrence {
+    Occurrence::EpochInForce {
+        epoch: Epoch(1),
+        validators: validators.iter().copied().map(node).collect(),
+        quorum: 3,
+    }
+}
+
+fn ballot(why: Opening) -> Occurrence {
+    let id = StartId([1; 16]);
+    let start = RegistryStart { counter: 1, id };
+    Occurrence::Recovery(Milestone::BallotOpened {
+        ballot: Ballot { start, attempt: 1 },
+        epoch: Epoch(0),
+        why,
+    })
+}
+
+fn signed() -> Occurrence {
+    Occurrence::Recovery(Milestone::RecordSigned(Staging {
+        epoch: Epoch(1),
+        new_validators: 4,
+        new_staged: 4,
+        new_needed: 3,
+        old_staged: 2,
+        old_needed: 2,
+    }))
+}
+
+/// Four validators, and an event each second.
+struct Log {
+    incidents: Incidents,
+    second: u64,
+    counts: Vec<Count>,
+    /// Earlier releases do not emit `incident_detected`.
+    detects: bool,
+}
+
+impl Log {
+    fn of(occurrences: impl IntoIterator<Item = Occurrence>) -> Self {
+        let mut log = Self {
+            incidents: Incidents::new((1..=4).map(node).collect()),
+            second: 0,
+            counts: Vec::new(),
+            detects: true,
+        };
+        log.extend(occurrences);
+        log
+    }
+
+    fn extend(&mut self, occurrences: impl IntoIterator<Item = Occurrence>) {
+        for occurrence in occurrences {
+            self.second += 1;
+            let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
+            let mut out = Output::new(Moment { now, wall_ms }, 2 * self.second);
+            out.event(&occurrence);
+            let event = out.events().next().unwrap().clone();
+            self.counts.extend(self.incidents.follow(&event));
+            let trigger = Trigger::of(&event).filter(|_| self.detects);
+            let detected =
+                trigger.and_then(|(trigger, cause)| self.incidents.detect(trigger, cause));
+            detected.iter().for_each(|detected| out.event(detected));
+            for event in out.events().skip(1) {
+                self.counts.extend(self.incidents.follow(event));
+            }
+        }
+    }
+
+    fn shown(&self) -> Vec<Incident> {
+        let timelines = self.incidents.timelines().iter();
+        timelines.map(|one| one.shown(None)).collect()
+    }
+
+    fn only(&self) -> Incident {
+        let mut shown = self.shown();
+        assert_eq!(shown.len(), 1, "{shown:#?}");
+        shown.remove(0)
+    }
+}
+
+/// Returns each step with the number of its node, or 0.
+fn steps(incident: &Incident) -> Vec<(IncidentStage, u64)> {
+    let number = |node: &Option<NodeId>| node.as_ref().and_then(NodeId::number).unwrap_or(0);
+    let steps = incident.timeline.iter();
+    steps.map(|step| (step.stage, number(&step.node))).collect()
+}
+
+#[test]
+fn each_way_of_healing_is_one_incident() {
+    let how = Crash::Unseen;
+    let crashed = failed(3, Reason::Exited { how, crashes: 1 });
+    let unfit = Waiting::Replacement {
+        node: node(3),
+        why: Reason::DataLost,
+    };
+    let stopped = Occurrence::Stopped {
+        node: node(3),
+        how: Stop::ByHand,
+    };
+    let table = [
+        (
+            vec![exited(3), crashed, restarted(3), synced(3), voting(3)],
+            Resolution::Restart,
+            vec![(Detected, 3), (Started, 3), (Synced, 3), (Voting, 3)],
+        ),
+        (
+            vec![silent(3), voting(3)],
+            Resolution::Return,
+            vec![(Detected, 3), (Voting, 3)],
+        ),
+        (
+            vec![
+                stopped,
+                added(5, 3),
+                spawned(5),
+                synced(5),
+                epoch(&[1, 2, 5, 4]),
+                voting(5),
+            ],
+            Resolution::Replacement,
+            vec![
+                (Detected, 3),
+                (Started, 5),
+                (Synced, 5),
+                (Seated, 0),
+                (Voting, 5),
+            ],
+        ),
+        // The node that refills the spares is no part of it.
+        (
+            vec![silent(3), spawned(6), epoch(&[1, 2, 5, 4]), voting(5)],
+            Resolution::Spare,
+            vec![(Detected, 3), (Seated, 0), (Voting, 5)],
+        ),
+        (
+            vec![Occurrence::Waiting(unfit), epoch(&[1, 2, 4])],
+            Resolution::Removal,
+            vec![(Detected, 3), (Seated, 0)],
+        ),
+    ];
+    for (mut occurrences, resolution, expected) in table {
+        let last = occurrences.pop();
+        let mut log = Log::of(occurrences);
+        assert_eq!(log.only().resolution, None, "{resolution:?} is open");
+        log.extend(last);
+        let incident = log.only();
+        assert_eq!(steps(&incident), expected, "{resolution:?}");
+        assert_eq!(incident.resolution, Some(resolution));
+        assert_eq!(incident.duration_ms, Some(1_000 * (log.second - 1)));
+        assert_eq!((incident.id, incident.nodes), (3, vec![node(3)]));
+    }
+}
+
+#[test]
+fn planned_work_and_other_nodes_open_none() {
+    let drained = Occurrence::Stopped {
+        node: node(2),
+        how: Stop::Drained,
+    };
+    let log = Log::of([
+        failed(1, Reason::StoppedByRegistry),
+        failed(1, Reason::Restarting),
+        restarted(1),
+        drained,
+        epoch(&[1, 5, 3, 4]),
+        exited(2),
+        silent(9),
+        ballot(Opening::QuorumReturning),
+    ]);
+    assert_eq!((log.shown(), log.counts), (vec![], vec![]));
+}
+
+#[test]
+fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
+    let crash = || [exited(3), restarted(3), synced(3), voting(3)];
+    let mut log = Log::of(crash());
+    log.extend([Occurrence::IncidentMeasured {
+        incident: 3,
+        longest_wait_ms: Some(80),
+    }]);
+    assert_eq!(log.only().impact.unwrap().longest_wait_ms, Some(80));
+    log.extend([exited(3), added(5, 3), spawned(5)]);
+    let open = log.only();
+    assert_eq!((open.resolution, open.impact), (None, None));
+    assert_eq!(open.successors, [node(5)]);
+    assert_eq!(
+        log.incidents.awaited(),
+        [(node(5), Synced), (node(3), Voting)]
+    );
+
+    // The validator is back before its successor.
+    log.extend([restarted(3), synced(3), voting(3)]);
+    let ended = log.only();
+    assert_eq!(ended.resolution, Some(Resolution::Restart));
+    assert_eq!(ended.successors, []);
+    assert_eq!(log.incidents.awaited(), []);
+
+    log.second += RELAPSE_MS / 1_000;
+    log.extend(crash());
+    assert_eq!(log.shown().len(), 2);
+}
+
+#[test]
+fn a_recovery_merges_the_failures_that_cost_the_quorum() {
+    let mut log = Log::of([exited(3), silent(4), spawned(5)]);
+    assert_eq!(log.shown().len(), 2);
+    log.extend([
+        ballot(Opening::QuorumLost),
+        spawned(6),
+        synced(5),
+        synced(6),
+        ballot(Opening::StagingStuck),
+        signed(),
+        epoch(&[1, 2, 5, 6]),
+        voting(5),
+    ]);
+    assert_eq!(log.only().resolution, None);
+    log.extend([voting(6)]);
+    let incident = log.only();
+    assert_eq!(incident.resolution, Some(Resolution::Recovery));
+    let expected = [
+        (Detected, 3),
+        (Detected, 4),
+        (Started, 5),
+        (QuorumLost, 0),
+        (Started, 6),
+        (Synced, 5),
+        (Synced, 6),
+        (Seated, 0),
+        (Voting, 5),
+        (Voting, 6),
+    ];
+    assert_eq!(steps(&incident), expected);
+    let seconds = Duration::from_secs;
+    let counts = [
+        Count::Replacement(seconds(9)),
+        Count::Replacement(seconds(8)),
+        Count::Recovery(seconds(6)),
+    ];
+    assert_eq!(log.counts, counts);
+}
+
+#[test]
+fn a_quorum_that_returns_is_no_recovery() {
+    let (unsealed, quorum) = (3, 3);
+    let registry_restarted = Occurrence::Started {
+        start: 2,
+        chain_id: ChainId(1),
+        nodes: 4,
+    };
+    for end in [
+        Occurrence::Recovery(Milestone::QuorumReturned),
+        Occurrence::Recovery(Milestone::GivenUp { unsealed, quorum }),
+        Occurrence::Recovery(Milestone::TakenOver { sealed: false }),
+        registry_restarted,
+    ] {
+        let mut log = Log::of([silent(3), ballot(Opening::QuorumLost), silent(4)]);
+        log.extend([voting(3), voting(4)]);
+        assert_eq!(log.only().resolution, None);
+        log.extend([end, epoch(&[1, 2, 3, 4, 5])]);
+        assert_eq!(log.only().resolution, Some(Resolution::Return));
+        assert_eq!(log.counts, []);
+    }
+}
+
+#[test]
+fn faults_of_a_running_validator_open_one() {
+    let symptom = || Symptom {
+        code: SymptomCode::NotVoting,
+        text: String::new(),
+        age_ms: 0,
+        height: Height(1),
+        reporters: Vec::new(),
+    };
+    let runtime = || RuntimeInfo::Process { pid: 1 };
+    for fault in [
+        Occurrence::NotVoting {
+            node: node(3),
+            symptom: symptom(),
+        },
+        Occurrence::Equivocated {
+            node: node(3),
+            symptom: symptom(),
+        },
+        Occurrence::DataLost { node: node(3) },
+    ] {
+        let cause = Notice::from(&fault);
+        let by_hand = Occurrence::StartedByHand {
+            node: node(3),
+            runtime: runtime(),
+        };
+        let incident = Log::of([fault, by_hand]).only();
+        assert_eq!(steps(&incident), [(Detected, 3), (Started, 3)]);
+        assert_eq!(incident.cause, cause);
+    }
+}
+
+#[test]
+fn the_log_of_an_earlier_release_has_none() {
+    let mut log = Log::of([]);
+    log.detects = false;
+    log.extend([
+        exited(3),
+        restarted(3),
+        silent(4),
+        ballot(Opening::QuorumLost),
+        spawned(5),
+    ]);
+    log.extend([signed(), epoch(&[1, 2, 3, 5])]);
+    assert_eq!((log.shown(), log.incidents.awaited()), (vec![], vec![]));
+    log.detects = true;
+    log.extend([exited(4), exited(5)]);
+    assert_eq!(log.only().nodes, [node(5)]);
+}
+
+#[test]
+fn incidents_and_their_steps_are_bounded() {
+    let mut log = Log::of([silent(1), added(5, 1), spawned(5)]);
+    log.extend((100..400).map(spawned));
+    for _ in 0..2 * MAX_INCIDENTS {
+        log.second += RELAPSE_MS / 1_000;
+        log.extend([silent(2), voting(2)]);
+    }
+    for _ in 0..MAX_STEPS {
+        log.extend([exited(3), restarted(3)]);
+    }
+    let shown = log.shown();
+    assert_eq!(shown.len(), MAX_INCIDENTS);
+    assert_eq!(
+        steps(&shown[0]),
+        [(Detected, 1), (Started, 5)],
+        "an open one stays"
+    );
+    let crash_loop = &shown[MAX_INCIDENTS - 1];
+    assert_eq!(crash_loop.timeline.len(), MAX_STEPS);
+    assert_eq!(crash_loop.timeline[0].event, crash_loop.id);
+}

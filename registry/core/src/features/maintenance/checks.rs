@@ -1,0 +1,352 @@
+//! Whether a zone may be reserved, whether it can go now, and whether it is back.
+//!
+//! The last two rest only on heartbeats and probes that are newer than the operator's request: a machine that has just been
+//! switched off looks healthy for some seconds.
+
+use axolotl_common::{
+    NodeId, Zone,
+    registry_api::{NodeState, Notice},
+};
+
+use super::{
+    evacuation::{movable, next_move},
+    types::{MaintenanceRefusal, MaintenanceWait, Reservation},
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::{
+        health::{
+            deployment::zone_at,
+            readiness::{Deployment, Outage},
+        },
+        scaling::{spare_reports, spares},
+        upgrades::rollout,
+    },
+    kernel::{
+        nodes::{Node, liveness::Verdicts},
+        observe::{candidates, cordon::excused, snapshot},
+        planner::{
+            cordon::shortfall,
+            observed::{Seat, Stage},
+            permits::{Brake, Operation},
+        },
+        state::State,
+    },
+    mutant,
+    types::replicas::{ControlPlane, MemberHealth, StoreMember},
+};
+
+/// Everything that the checks read, at one moment.
+pub(crate) struct ZoneCheck<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) deployment: Deployment<'a>,
+    pub(crate) control: &'a ControlPlane,
+    pub(crate) verdicts: Verdicts,
+    pub(crate) now: Now,
+}
+
+fn blocked(why: impl Into<Notice>) -> MaintenanceRefusal {
+    let why = Box::new(why.into());
+    MaintenanceRefusal::MaintenanceBlocked { why }
+}
+
+/// Returns the voting members of etcd that may be in a zone: those on its hosts, or else all whose place is unknown.
+pub(crate) fn store_members<'a>(
+    state: &State,
+    control: &'a ControlPlane,
+    zone: &Zone,
+) -> Vec<&'a StoreMember> {
+    let placed = |place: Option<&Zone>| -> Vec<&'a StoreMember> {
+        let voters = control.store.iter().filter(|member| member.votes);
+        voters
+            .filter(|member| zone_at(state, &member.url).as_ref() == place)
+            .collect()
+    };
+    let inside = placed(Some(zone));
+    if inside.is_empty() {
+        placed(None)
+    } else {
+        inside
+    }
+}
+
+impl ZoneCheck<'_> {
+    /// Returns how many seats must leave a zone that is reserved for this long, or why it cannot be.
+    pub(crate) fn admit(&self, zone: &Zone, duration_s: u64) -> Result<usize, MaintenanceRefusal> {
+        let cluster = self.cluster;
+        if let Some(other) = cluster
+            .maintenance
+            .in_force()
+            .filter(|one| one.zone != *zone)
+        {
+            let zone = other.zone.clone();
+            return Err(MaintenanceRefusal::ZoneReserved { zone });
+        }
+        let is_known = cluster.maintenance.in_force().is_some()
+            || cluster.kernel.rules.zones.contains(zone)
+            || cluster
+                .kernel
+                .nodes
+                .all()
+                .values()
+                .any(|node| self.is_in(node, zone));
+        if !is_known {
+            return Err(MaintenanceRefusal::UnknownZone { zone: zone.clone() });
+        }
+        let moves = self.check(zone)?;
+        let delay_s = self.change_delay_s() * moves as u64;
+        if delay_s >= duration_s {
+            return Err(blocked(&MaintenanceWait::ChangeDelay { delay_s }));
+        }
+        Ok(moves)
+    }
+
+    /// Returns the nodes of a zone that are alive.
+    pub(crate) fn living(&self, zone: &Zone) -> Vec<NodeId> {
+        let living = self.cluster.kernel.nodes.all().values().filter(|node| {
+            self.is_in(node, zone)
+                && !matches!(
+                    self.health(node),
+                    Some(NodeState::Failed | NodeState::Stopped)
+                )
+        });
+        living.map(|node| node.record.label.clone()).collect()
+    }
+
+    /// Returns why the reserved zone must not be switched off yet.
+    pub(crate) fn before_departure(&self, reservation: &Reservation) -> Option<Notice> {
+        let zone = &reservation.zone;
+        let moves = match self.check(zone) {
+            Ok(_) if mutant!(ZoneLeavesEarly) => return None,
+            Ok(moves) => moves,
+            Err(refusal) => return Some(Notice::from(&refusal)),
+        };
+        let wait = self
+            .pending_epoch()
+            .or(
+                (moves > 0 || next_move(&self.deployment.observed).is_some())
+                    .then_some(MaintenanceWait::SeatsMoving),
+            )
+            .or_else(|| self.missing_voters(|seat| !seat.is_in(zone)))
+            .or_else(|| self.unprobed(reservation));
+        wait.as_ref().map(Notice::from)
+    }
+
+    /// Returns what is not back of the reserved zone.
+    pub(crate) fn before_release(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+        let (cluster, zone) = (self.cluster, &reservation.zone);
+        let living = self.living(zone);
+        let awaited = cluster.kernel.nodes.all().values().filter(|node| {
+            let label = &node.record.label;
+            (reservation.nodes.contains(label) || living.contains(label))
+                && cluster.kernel.is_trusted(&node.record)
+                && cluster.kernel.is_expected_back(node)
+        });
+        let awaited: Vec<&Node> = awaited.collect();
+        let away = awaited.iter().filter(|node| !self.is_back(node));
+        let nodes: Vec<NodeId> = away.map(|node| node.record.label.clone()).collect();
+        if !nodes.is_empty() {
+            return Some(MaintenanceWait::NodesAway { nodes });
+        }
+        let members = store_members(&cluster.kernel, self.control, zone);
+        if let Some(down) = members.iter().find(|member| member.is_down()) {
+            let member = down.name.clone();
+            return Some(MaintenanceWait::StoreMemberAway { member });
+        }
+        // No call removes a replica. It is given up with the zone's nodes, or at the expiry.
+        if self.control.replicas.len() < reservation.replicas
+            && !awaited.is_empty()
+            && !reservation.expired
+        {
+            return Some(MaintenanceWait::ReplicaAway);
+        }
+        self.missing_voters(|_| true)
+            .or_else(|| self.unprobed(reservation))
+    }
+
+    /// Returns what keeps the maintenance from ending.
+    pub(crate) fn before_end(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+        let desired = snapshot::desired(&self.cluster.kernel);
+        let limits = spare_reports::limits(
+            self.cluster,
+            &self.deployment.observed.seats,
+            &self.verdicts,
+            self.now,
+        );
+        let is_unsettled = spares::is_unsettled(&desired, &self.deployment.observed, limits);
+        self.before_release(reservation)
+            .or_else(|| self.pending_epoch())
+            .or(is_unsettled.then_some(MaintenanceWait::SeatsMoving))
+    }
+
+    /// Returns how many seats must leave a zone, or why it cannot go even then.
+    fn check(&self, zone: &Zone) -> Result<usize, MaintenanceRefusal> {
+        if self.is_starting() {
+            return Err(MaintenanceRefusal::AwaitingHeartbeats);
+        }
+        let observed = &self.deployment.observed;
+        if let Some(brake) = self.brake() {
+            return Err(blocked(&brake));
+        }
+        // One that was requested during the maintenance waits for its end.
+        let upgrades = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
+            rollout.turn.is_some()
+                || (rollout.phase.is_active() && observed.cordon.as_ref().is_none())
+        });
+        if upgrades {
+            return Err(blocked(&MaintenanceWait::UpgradeUnderWay));
+        }
+        self.check_control_plane(zone)?;
+        let moves = shortfall(observed, zone);
+        let additions = self.deployment.additions(Outage::Zone(Some(zone)));
+        let possible = movable(observed, zone, additions);
+        if possible < moves {
+            return Err(MaintenanceRefusal::SeatsCannotMove { moves, possible });
+        }
+        if moves > 0 && observed.awaits_approval() {
+            return Err(blocked(&MaintenanceWait::ProposalOpen));
+        }
+        let left = observed
+            .seats
+            .iter()
+            .filter(|seat| !seat.is_in(zone) && !seat.condition.is_lost());
+        let (voting, quorum) = (left.count() + moves, observed.quorum_now());
+        if voting < quorum {
+            return Err(blocked(&MaintenanceWait::VotersMissing { voting, quorum }));
+        }
+        Ok(moves)
+    }
+
+    fn check_control_plane(&self, zone: &Zone) -> Result<(), MaintenanceRefusal> {
+        let (cluster, control) = (self.cluster, self.control);
+        if control.replicas.is_empty() {
+            return Ok(());
+        }
+        let is_inside = |url: &str| zone_at(&cluster.kernel, url).as_ref() == Some(zone);
+        let is_up = |member: &StoreMember| member.votes && member.health == MemberHealth::Up;
+        let suspects = store_members(&cluster.kernel, control, zone);
+        let mut lost = suspects.iter().filter(|member| is_up(member)).count();
+        if !suspects.iter().any(|member| is_inside(&member.url)) {
+            // One of the members of unknown place is assumed to go with the zone, unless it has gone already.
+            let is_off = excused(&cluster.kernel).next().is_some()
+                && excused(&cluster.kernel).all(|node| !self.is_heard(node));
+            lost = lost.min(usize::from(!is_off));
+        }
+        let left = control.store.iter().filter(|member| is_up(member)).count() - lost;
+        let needed = self.deployment.store.needed;
+        if left < needed {
+            return Err(MaintenanceRefusal::StoreNeedsZone { left, needed });
+        }
+        if control.replicas.iter().all(|one| is_inside(&one.url)) {
+            return Err(MaintenanceRefusal::RegistryNeedsZone);
+        }
+        Ok(())
+    }
+
+    /// Returns why the registry could not replace a validator.
+    fn brake(&self) -> Option<Brake> {
+        let lasting = self
+            .deployment
+            .permits
+            .lasting_refusal(Operation::ChangeValidators);
+        let recovers = self.deployment.observed.recovering.is_some();
+        lasting.cloned().or(recovers.then_some(Brake::Recovering))
+    }
+
+    /// Whether this process is too young to tell a failure from a report that has yet to come.
+    fn is_starting(&self) -> bool {
+        let (cluster, control) = (self.cluster, self.control);
+        let is_unheard = |node: &Node| {
+            self.health(node) == Some(NodeState::Starting)
+                && cluster.kernel.is_trusted(&node.record)
+                && !cluster.kernel.is_cordoned(&node.record.label)
+        };
+        self.now < cluster.kernel.rules.timings.unhealthy_after
+            && (self.brake().is_some()
+                || (!control.replicas.is_empty() && control.store.is_empty())
+                || cluster.kernel.nodes.all().values().any(is_unheard))
+    }
+
+    /// Returns the record that may change the validators at any moment.
+    fn pending_epoch(&self) -> Option<MaintenanceWait> {
+        let observed = &self.deployment.observed;
+        let pending = observed.pending.as_ref()?;
+        let is_same = observed
+            .seats
+            .iter()
+            .map(|seat| &seat.member)
+            .eq(&pending.members);
+        (!is_same && !observed.awaits_approval()).then(|| MaintenanceWait::EpochPending {
+            epoch: pending.epoch,
+            delay_s: self.change_delay_s(),
+        })
+    }
+
+    fn missing_voters(&self, counts: impl Fn(&Seat) -> bool) -> Option<MaintenanceWait> {
+        let observed = &self.deployment.observed;
+        let voters = observed.seats.iter().filter(|seat| {
+            let node = self.cluster.kernel.nodes.by_key(&seat.member.public_key);
+            counts(seat) && seat.condition.votes() && node.is_some_and(|node| self.is_current(node))
+        });
+        let (voting, quorum) = (voters.count(), observed.quorum_now());
+        (voting < quorum).then_some(MaintenanceWait::VotersMissing { voting, quorum })
+    }
+
+    fn unprobed(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+        let control = self.control;
+        // A new term has not listed its replicas yet. After that, none means that the store has left etcd.
+        let is_young = self.now < self.cluster.kernel.rules.timings.unhealthy_after;
+        let uses_etcd = !control.replicas.is_empty() || (reservation.replicas > 0 && is_young);
+        let is_probed =
+            !control.store.is_empty() && self.cluster.maintenance.is_fresh(control.probed_at);
+        (uses_etcd && !is_probed).then_some(MaintenanceWait::StoreUnprobed)
+    }
+
+    fn change_delay_s(&self) -> u64 {
+        let chain = self.cluster.kernel.membership.chain();
+        chain.map_or(0, |chain| chain.document.axolotl().change_delay().as_secs())
+    }
+
+    fn health(&self, node: &Node) -> Option<NodeState> {
+        self.verdicts
+            .get(&node.record.label)
+            .map(|verdict| verdict.state)
+    }
+
+    fn is_in(&self, node: &Node, zone: &Zone) -> bool {
+        self.health(node).is_some()
+            && self.cluster.kernel.failure_domain(&node.record).as_ref() == Some(zone)
+    }
+
+    fn is_heard(&self, node: &Node) -> bool {
+        node.live
+            .heard
+            .is_some_and(|at| self.cluster.kernel.rules.is_news(at, self.now))
+    }
+
+    /// Whether a node has reported since the request that it is at the head, in the epoch in force.
+    fn is_current(&self, node: &Node) -> bool {
+        let epoch = self
+            .cluster
+            .kernel
+            .membership
+            .chain()
+            .map(|chain| chain.validators.epoch());
+        self.is_heard(node)
+            && node.live.caught_up_since.is_some()
+            && node.live.beat.as_ref().is_some_and(|(at, beat)| {
+                self.cluster.maintenance.is_fresh(*at) && Some(beat.epoch) == epoch
+            })
+    }
+
+    /// Whether a node votes, or could take a seat at once.
+    fn is_back(&self, node: &Node) -> bool {
+        let mut seats = self.deployment.observed.seats.iter();
+        self.is_current(node)
+            && match seats.find(|seat| seat.member.public_key == node.record.public_key) {
+                Some(seat) => seat.condition.votes(),
+                None => candidates::stage(node, self.health(node)) == Stage::Ready,
+            }
+    }
+}

@@ -1,0 +1,87 @@
+//! Moves seats out of a reserved zone.
+//!
+//! Nodes are added only for a quorum in the other zones, but every ready spare takes a seat: once the quorum is lost, an idle one is of no use.
+
+use std::cmp::Reverse;
+
+use axolotl_common::{Member, Zone};
+
+use crate::{
+    kernel::planner::{
+        View,
+        observed::{Candidate, Observed, Seat, Stage},
+        permits::Operation,
+        propose, ready_member, swapped,
+    },
+    types::{
+        plan::{Plan, SeatChange},
+        reason::Reason,
+    },
+};
+
+/// Whether only an archive may take this seat: without it, a managed node is removed in the end.
+fn needs_archive(observed: &Observed, seat: &Seat) -> bool {
+    seat.instance.is_some() && observed.archives.contains(&seat.member.node_id)
+}
+
+/// Returns the seats of a zone in the order in which they leave, each with a spare elsewhere if one is left. The leader leaves
+/// before followers, so that switching the zone off costs no round.
+fn successors<'a>(observed: &'a Observed, zone: &Zone) -> Vec<(&'a Seat, Option<&'a Candidate>)> {
+    let is_usable = |spare: &&Candidate| {
+        let is_stuck = matches!(
+            spare.stage,
+            Stage::Coming(Reason::CrashLoop | Reason::OtherProtocol | Reason::Unheard)
+        );
+        !is_stuck && spare.zone.as_ref() != Some(zone)
+    };
+    let mut spares: Vec<&Candidate> = observed.candidates.iter().filter(is_usable).collect();
+    let mut seats: Vec<&Seat> = observed
+        .seats
+        .iter()
+        .filter(|seat| seat.is_in(zone))
+        .collect();
+    seats.sort_by_key(|seat| (seat.condition.votes(), !seat.leads, Reverse(seat.number)));
+    let mut pairs = Vec::new();
+    for seat in seats {
+        let found = spares.iter().position(|spare| {
+            observed.may_take(spare, seat)
+                && (!needs_archive(observed, seat) || observed.archives.contains(&spare.label))
+        });
+        pairs.push((seat, found.map(|place| spares.remove(place))));
+    }
+    pairs
+}
+
+/// Returns how many seats could leave a zone, if the runtime can add so many nodes elsewhere.
+pub(crate) fn movable(observed: &Observed, zone: &Zone, additions: usize) -> usize {
+    let pairs = successors(observed, zone);
+    let served = pairs.iter().filter(|(_, spare)| spare.is_some()).count();
+    let open = pairs
+        .iter()
+        .filter(|(seat, spare)| spare.is_none() && !needs_archive(observed, seat));
+    served + open.count().min(additions)
+}
+
+/// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
+pub(crate) fn next_move(observed: &Observed) -> Option<(&Seat, &Member)> {
+    let hold = observed.cordon.as_ref().filter(|hold| {
+        hold.drains && observed.recovering.is_none() && !observed.awaits_approval()
+    })?;
+    let mut pairs = successors(observed, &hold.zone).into_iter();
+    pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
+}
+
+/// Plans that move. Every other change comes first.
+pub(crate) fn evacuate(view: View<'_>, plan: &mut Plan) {
+    let observed = view.observed;
+
+    let is_busy = observed.pending.is_some() || view.is_restarting() || plan.proposes();
+    if let Some((seat, newcomer)) = next_move(observed)
+        && !is_busy
+        && view.may(Operation::ChangeValidators, plan)
+    {
+        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let members = swapped(observed, seat, newcomer);
+        propose(observed, members, SeatChange::Evacuated { node, by }, plan);
+    }
+}

@@ -1,0 +1,115 @@
+//! Maintenance: one zone at a time is reserved, gives up its seats, may be switched off, and gets them back.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`types`] | the stored reservation and its stages, events and refusals |
+//! | `requests` | `begin` and `end`, and the move from stage to stage |
+//! | `checks` | whether a zone may be reserved, can go, and is back |
+//! | `evacuation` | which seat moves to which spare |
+//! | `view` | the status, and the warnings that a maintenance explains |
+//!
+//! The kernel sees only a cordon (`Maintenance::claim`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
+//! seats, and `kernel::planner::cordon` keeps a quorum outside the zone.
+
+pub(crate) mod checks;
+pub(crate) mod evacuation;
+pub(crate) mod requests;
+pub mod types;
+pub(crate) mod view;
+
+use axolotl_common::NodeId;
+
+use self::types::{MaintenanceEvent, Reservation, ReservationStage};
+use crate::{
+    Now,
+    kernel::claims::ZoneClaim,
+    types::{
+        effect::{Effect, Output},
+        occurrence::Occurrence,
+        stored::Write,
+    },
+};
+
+/// The reservation, and when the operator last asked about it.
+#[derive(Clone, Debug)]
+pub struct Maintenance {
+    reservation: Option<Reservation>,
+    requested_at: Now,
+}
+
+impl Maintenance {
+    pub(crate) fn restored(reservation: Option<Reservation>) -> Self {
+        Self {
+            reservation,
+            // Whatever this process hears is newer than the request.
+            requested_at: Now::ZERO,
+        }
+    }
+
+    /// Returns the reservation, until its maintenance has ended.
+    pub fn reservation(&self) -> Option<&Reservation> {
+        self.reservation.as_ref()
+    }
+
+    /// Returns the reservation while it has an effect: neither expired nor released.
+    pub(crate) fn in_force(&self) -> Option<&Reservation> {
+        self.reservation()
+            .filter(|one| !one.expired && one.stage != ReservationStage::Rebalancing)
+    }
+
+    /// Returns the cordon that the kernel is to honour.
+    pub(crate) fn claim(&self) -> Option<ZoneClaim> {
+        self.in_force().map(|one| ZoneClaim {
+            zone: one.zone.clone(),
+            nodes: one.nodes.clone(),
+            drains: one.stage == ReservationStage::Held,
+        })
+    }
+
+    /// Whether nodes that gave up their seats stand by to take them back.
+    pub(crate) fn has_displaced_nodes(&self) -> bool {
+        self.reservation()
+            .is_some_and(|one| !one.expired || one.stage == ReservationStage::Rebalancing)
+    }
+
+    /// Whether a node must not be removed as surplus: it may get its seat back, and with a change delay that takes long.
+    pub(crate) fn expects_back(&self, label: &NodeId) -> bool {
+        self.reservation()
+            .is_some_and(|one| !one.expired && one.nodes.contains(label))
+    }
+
+    /// Whether a report of this time is no older than the operator's last request.
+    pub(crate) fn is_fresh(&self, at: Now) -> bool {
+        at >= self.requested_at
+    }
+
+    /// Stores an operator's request. Earlier reports no longer count.
+    pub(crate) fn request(&mut self, reservation: Reservation, out: &mut Output) {
+        self.requested_at = out.at.now;
+        self.put(Some(reservation), out);
+    }
+
+    pub(crate) fn put(&mut self, reservation: Option<Reservation>, out: &mut Output) {
+        out.persist(Write::Maintenance(reservation.clone()));
+        out.push(Effect::Replan);
+        self.reservation = reservation;
+    }
+
+    /// Lets the reservation expire if its time has come.
+    pub(crate) fn expire(&mut self, out: &mut Output) {
+        let due = self
+            .reservation()
+            .filter(|one| !one.expired && out.at.wall_ms >= one.until_ms);
+        if let Some(mut reservation) = due.cloned() {
+            let zone = reservation.zone.clone();
+            reservation.expired = true;
+            self.put(Some(reservation), out);
+            out.event(&Occurrence::Maintenance(
+                MaintenanceEvent::MaintenanceExpired { zone },
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,366 @@
+//! Maintenance of machines with hand-started nodes.
+
+use axolotl_common::{
+    owners::Endorsement,
+    registry_api::{
+        BeginMaintenance, Coded, EndMaintenance, EndorsementRequest, MAINTENANCE_EXPIRED,
+        MaintenancePhase, ReplicaStatus, STORE_DEGRADED,
+    },
+};
+
+use crate::{
+    inputs::{
+        Core,
+        tests::{
+            cluster::disk,
+            hand_started::{Site, label},
+            owners::{node as member, owned_settings},
+            *,
+        },
+    },
+    types::{
+        call::CallError,
+        node::Leaving,
+        plan::{Action, Waiting},
+        replicas::{ControlPlane, MemberHealth, StoreMember},
+        rights::Standing,
+        rules::Rules,
+    },
+};
+
+/// Machines of four validators and two spares.
+const USUAL: [u8; 6] = [1, 1, 2, 3, 2, 3];
+const HOUR_S: u64 = 3_600;
+
+fn site<'a>(disk: &'a mut Disk, machines: &[u8]) -> Site<'a> {
+    let rules = Rules {
+        spare_nodes: machines.len() - 4,
+        ..Rules::for_validators(4)
+    };
+    Site::start(disk, rules, machines)
+}
+
+/// Returns the code of the answer, or of the refusal.
+fn request(site: &mut Site<'_>, machine: u8, duration_s: u64, dry_run: bool) -> String {
+    let zone = format!("m{machine}").parse().unwrap();
+    let request = BeginMaintenance {
+        zone,
+        duration_s,
+        dry_run,
+    };
+    match site.input(|core, at| core.begin_maintenance(at, &request)) {
+        Ok(answer) => answer.code,
+        Err(CallError::Refused(refusal)) => refusal.code().to_owned(),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn begin(site: &mut Site<'_>, machine: u8) {
+    assert_eq!(request(site, machine, HOUR_S, false), "maintenance_started");
+}
+
+fn end(site: &mut Site<'_>, machine: u8) -> String {
+    let zone = format!("m{machine}").parse().unwrap();
+    let request = EndMaintenance {
+        zone,
+        dry_run: false,
+    };
+    site.input(|core, at| core.end_maintenance(at, &request))
+        .code
+}
+
+/// Lets 30 s pass, in which each planned record takes force. Returns the codes of these changes.
+fn settle(site: &mut Site<'_>) -> Vec<&'static str> {
+    let mut changes = Vec::new();
+    for _ in 0..6 {
+        site.pass(5);
+        for action in site.input(Core::plan).actions {
+            if let Action::Propose { members, why } = action {
+                changes.push(why.code());
+                site.input(|core, at| core.propose(at, members, why));
+                site.epoch += 1;
+            }
+        }
+    }
+    changes
+}
+
+fn switch(site: &mut Site<'_>, machine: u8, is_on: bool) {
+    for (node, _) in (1..).zip(USUAL).filter(|(_, own)| *own == machine) {
+        if is_on {
+            site.running.insert(node, 1);
+        } else {
+            site.running.remove(&node);
+        }
+    }
+}
+
+fn phase(site: &mut Site<'_>) -> Option<MaintenancePhase> {
+    site.status().maintenance.map(|shown| shown.phase)
+}
+
+fn waiting(site: &mut Site<'_>) -> String {
+    site.status().maintenance.unwrap().waiting.unwrap().code
+}
+
+fn warns(site: &mut Site<'_>, code: &str) -> bool {
+    site.status().warnings.iter().any(|one| one.code == code)
+}
+
+/// Reports a replica and a member of etcd on each of three hosts, whose names start with `prefix`.
+fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
+    let mut control = ControlPlane::default();
+    for machine in 1..=3u8 {
+        let url = format!("https://{prefix}{machine}:9443");
+        let health = if down.contains(&machine) {
+            MemberHealth::Down {
+                cause: String::new(),
+            }
+        } else {
+            control.replicas.push(ReplicaStatus {
+                url: url.clone(),
+                active: false,
+            });
+            MemberHealth::Up
+        };
+        control.store.push(StoreMember {
+            name: url.clone(),
+            url,
+            votes: true,
+            health,
+        });
+    }
+    site.input(|core, at| {
+        control.probed_at = at.now;
+        core.note_control_plane(control);
+        core.wake(at)
+    });
+}
+
+#[test]
+fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &USUAL);
+    for machine in 1..=3 {
+        begin(&mut site, machine);
+        assert_eq!(phase(&mut site), Some(MaintenancePhase::Preparing));
+        let changes = settle(&mut site);
+        assert!(
+            changes.iter().all(|change| *change == "evacuated"),
+            "{changes:?}"
+        );
+        let zones = site.status().zones.unwrap().zones;
+        assert!(
+            zones
+                .iter()
+                .all(|one| one.zone != format!("m{machine}").parse().ok()),
+            "a seat stays beside a spare: {zones:?}"
+        );
+        switch(&mut site, machine, false);
+        assert!(settle(&mut site).is_empty());
+        assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
+        let status = site.status();
+        assert!(status.consensus_possible);
+        assert_eq!(status.warnings, []);
+        assert_eq!(status.readiness.blocked, []);
+
+        assert_eq!(end(&mut site, machine), "maintenance_ending");
+        assert!(settle(&mut site).is_empty(), "the machine is still booting");
+        assert_eq!(waiting(&mut site), "nodes_away");
+        switch(&mut site, machine, true);
+        settle(&mut site);
+        assert_eq!(phase(&mut site), None);
+        assert_eq!(end(&mut site, machine), "no_maintenance");
+    }
+    assert!(site.core().incidents().incidents.is_empty());
+}
+
+#[test]
+fn a_refusal_names_its_reason_and_reserves_nothing() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &[1, 1, 2, 3, 1]);
+    for (machine, duration_s, code) in [
+        (1, HOUR_S, "seats_cannot_move"),
+        (9, HOUR_S, "unknown_zone"),
+        (2, 0, "invalid"),
+        (2, u64::MAX, "invalid"),
+    ] {
+        assert_eq!(request(&mut site, machine, duration_s, false), code);
+    }
+    assert_eq!(request(&mut site, 2, HOUR_S, true), "maintenance_possible");
+    assert_eq!(phase(&mut site), None);
+    site.running.remove(&4);
+    site.pass(20);
+    assert_eq!(request(&mut site, 2, HOUR_S, false), "maintenance_blocked");
+    begin(&mut site, 3);
+    assert_eq!(request(&mut site, 2, HOUR_S, false), "zone_reserved");
+}
+
+#[test]
+fn heartbeats_from_before_a_request_prove_nothing() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &USUAL[..4]);
+    begin(&mut site, 3);
+    assert_eq!(waiting(&mut site), "voters_missing");
+    site.pass(5);
+    assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
+    end(&mut site, 3);
+    site.input(Core::plan);
+    assert_eq!(waiting(&mut site), "nodes_away");
+}
+
+#[test]
+fn etcd_must_tolerate_the_loss_and_be_whole_again() {
+    // On the nodes' machines, and on hosts of unknown place.
+    for prefix in ["m", "etcd"] {
+        let mut disk = disk();
+        let mut site = site(&mut disk, &USUAL);
+        probe(&mut site, prefix, &[2]);
+        assert_eq!(request(&mut site, 3, HOUR_S, false), "store_needs_zone");
+        probe(&mut site, prefix, &[]);
+        begin(&mut site, 3);
+        settle(&mut site);
+        assert_eq!(waiting(&mut site), "store_unprobed");
+        switch(&mut site, 3, false);
+        settle(&mut site);
+        probe(&mut site, prefix, &[2, 3]);
+        assert!(warns(&mut site, STORE_DEGRADED));
+        probe(&mut site, prefix, &[3]);
+        assert!(!warns(&mut site, STORE_DEGRADED));
+        assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
+        switch(&mut site, 3, true);
+        end(&mut site, 3);
+        settle(&mut site);
+        assert_eq!(waiting(&mut site), "store_member_away");
+        probe(&mut site, prefix, &[]);
+        settle(&mut site);
+        assert_eq!(phase(&mut site), None);
+    }
+}
+
+#[test]
+fn a_reservation_survives_the_registry_and_expires_with_a_warning() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &USUAL);
+    begin(&mut site, 3);
+    switch(&mut site, 3, false);
+    // The other spare would take the seat at once.
+    site.running.remove(&5);
+    let mut site = site.restart_registry();
+    assert_eq!(request(&mut site, 3, 40, false), "awaiting_heartbeats");
+    assert!(settle(&mut site).is_empty());
+    assert_eq!(request(&mut site, 3, 40, false), "maintenance_started");
+    assert!(settle(&mut site).is_empty());
+    site.pass(10);
+    site.running.insert(5, 1);
+    assert_eq!(settle(&mut site), ["replaced"]);
+    assert_eq!(phase(&mut site), Some(MaintenancePhase::Expired));
+    assert!(warns(&mut site, MAINTENANCE_EXPIRED));
+    switch(&mut site, 3, true);
+    end(&mut site, 3);
+    settle(&mut site);
+    assert!(!warns(&mut site, MAINTENANCE_EXPIRED));
+}
+
+#[test]
+fn a_machine_that_is_removed_or_wiped_does_not_hold_up_the_end() {
+    for is_wiped in [false, true] {
+        let mut disk = disk();
+        let mut site = site(&mut disk, &USUAL);
+        begin(&mut site, 3);
+        switch(&mut site, 3, false);
+        end(&mut site, 3);
+        settle(&mut site);
+        for (old, new) in [(4, 7), (6, 8)] {
+            if is_wiped {
+                site.register(new, old, 3, 1).unwrap();
+                site.input(|core, at| core.decide(at, &label(new), Standing::Approved))
+                    .unwrap();
+            } else {
+                site.input(|core, at| core.leave(at, &label(old), Leaving::Delete))
+                    .unwrap();
+            }
+        }
+        assert_eq!(settle(&mut site)[0], "replaced");
+        assert_eq!(phase(&mut site), None);
+    }
+}
+
+#[test]
+fn only_a_failure_takes_a_spare_of_the_reserved_zone() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &[1, 2, 3, 4, 4]);
+    begin(&mut site, 4);
+    site.input(|core, at| core.scale(at, 5)).unwrap();
+    assert!(settle(&mut site).is_empty());
+    let drain = site.input(|core, at| core.leave(at, &label(2), Leaving::Drain));
+    assert!(drain.is_err(), "three validators would need the zone");
+    site.running.remove(&2);
+    assert_eq!(settle(&mut site), ["replaced"]);
+    assert_eq!(waiting(&mut site), "seats_cannot_move");
+}
+
+#[test]
+fn a_lost_quorum_frees_the_reserved_seat() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &USUAL);
+    begin(&mut site, 3);
+    switch(&mut site, 3, false);
+    site.running.remove(&1);
+    site.pass(20);
+    let waiting = site.input(Core::plan).waiting;
+    let is_replaced =
+        |one: &Waiting| matches!(one, Waiting::Replacement { node, .. } if *node == label(4));
+    assert!(waiting.iter().any(is_replaced), "{waiting:?}");
+    assert_eq!(phase(&mut site), Some(MaintenancePhase::Preparing));
+    assert_eq!(request(&mut site, 3, HOUR_S, false), "maintenance_blocked");
+}
+
+#[test]
+fn seats_move_back_before_the_maintenance_ends() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &[1, 1, 2, 2, 2]);
+    begin(&mut site, 1);
+    assert_eq!(settle(&mut site), ["evacuated"]);
+    end(&mut site, 1);
+    site.pass(5);
+    site.input(Core::plan);
+    site.input(Core::plan);
+    assert_eq!(waiting(&mut site), "seats_moving");
+    assert_eq!(settle(&mut site), ["moved"]);
+    assert_eq!(phase(&mut site), None);
+}
+
+fn endorse(site: &mut Site<'_>, node: u8, owner: u8) {
+    let chain = site.core().state().membership.chain().unwrap();
+    let signed = Endorsement::new(&chain.document.chain(), &member(node), &key(100 + owner));
+    site.input(|core, at| core.endorse(at, EndorsementRequest::Endorse(signed)))
+        .unwrap();
+}
+
+#[test]
+fn an_owned_seat_moves_only_to_its_owners_spare() {
+    let mut disk = disk();
+    let mut site = Site::start_with(&mut disk, owned_settings(), &USUAL);
+    endorse(&mut site, 5, 3);
+    assert_eq!(request(&mut site, 1, HOUR_S, false), "seats_cannot_move");
+    endorse(&mut site, 6, 1);
+    begin(&mut site, 1);
+    assert_eq!(settle(&mut site), ["evacuated"]);
+    let membership = &site.core().state().membership;
+    let seated = (1..=6).filter(|node| membership.has_or_gets_seat(&key(*node).public()));
+    assert_eq!(seated.collect::<Vec<u8>>(), [2, 3, 4, 6]);
+
+    switch(&mut site, 1, false);
+    assert!(settle(&mut site).is_empty());
+    assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
+    switch(&mut site, 1, true);
+    end(&mut site, 1);
+    settle(&mut site);
+    assert_eq!(phase(&mut site), None);
+
+    // The genesis gave node 1 its seat, but no endorsement with which to take it back.
+    assert_eq!(request(&mut site, 3, HOUR_S, true), "seats_cannot_move");
+    endorse(&mut site, 1, 1);
+    assert_eq!(request(&mut site, 3, HOUR_S, true), "maintenance_possible");
+}

@@ -1,0 +1,89 @@
+//! A maintenance in `/status`, and the warnings that it explains.
+
+use axolotl_common::registry_api::{MaintenancePhase, MaintenanceStatus, Notice};
+
+use super::{
+    checks::{ZoneCheck, store_members},
+    types::{Reservation, ReservationStage},
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::{
+        health::{deployment::zone_at, warnings::Warning},
+        history::disks::DiskWarning,
+    },
+    kernel::{
+        observe::{
+            candidates,
+            cordon::{excused, excused_spares},
+        },
+        planner::observed::Stage,
+        state::State,
+    },
+    types::{replicas::ControlPlane, text::rfc3339},
+};
+
+/// Returns the progress of a maintenance.
+pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> MaintenanceStatus {
+    let (phase, waiting) = match reservation.stage {
+        ReservationStage::Held if reservation.expired => (MaintenancePhase::Expired, None),
+        ReservationStage::Held => match check.before_departure(reservation) {
+            Some(why) => (MaintenancePhase::Preparing, Some(why)),
+            None => (MaintenancePhase::Ready, None),
+        },
+        ReservationStage::Returning | ReservationStage::Rebalancing => {
+            let wait = check.before_end(reservation);
+            (MaintenancePhase::Ending, wait.as_ref().map(Notice::from))
+        }
+    };
+    MaintenanceStatus {
+        zone: reservation.zone.clone(),
+        phase,
+        until: rfc3339(reservation.until_ms),
+        nodes: excused(&check.cluster.kernel)
+            .map(|node| node.record.label.clone())
+            .collect(),
+        waiting,
+    }
+}
+
+/// Whether the reserved zone alone accounts for a warning.
+pub(crate) fn explains(
+    cluster: &Cluster,
+    control: &ControlPlane,
+    warning: &Warning,
+    now: Now,
+) -> bool {
+    let Some(reservation) = cluster.maintenance.in_force() else {
+        return false;
+    };
+    match warning {
+        Warning::FullZone { .. } | Warning::ZoneAtRisk { .. } => true,
+        Warning::NoStandby => reservation.replicas == 2,
+        Warning::StoreDegraded { member, .. } => {
+            let mut down = store_members(&cluster.kernel, control, &reservation.zone);
+            down.retain(|one| one.is_down());
+            let is_placed = |url: &str| zone_at(&cluster.kernel, url).is_some();
+            down.iter()
+                .any(|one| one.name == *member && (down.len() == 1 || is_placed(&one.url)))
+        }
+        Warning::SparesMissing { wanted, .. } => {
+            let all = candidates::candidates(&cluster.kernel, &cluster.kernel.verdicts(now), now);
+            let others = all
+                .iter()
+                .filter(|one| one.stage == Stage::Ready && !cluster.kernel.is_cordoned(&one.label));
+            others.count() + excused_spares(&cluster.kernel).count() >= *wanted
+        }
+        _ => false,
+    }
+}
+
+/// The same for a warning about disks.
+pub(crate) fn explains_disk(state: &State, warning: &DiskWarning) -> bool {
+    let DiskWarning::FullCopiesMissing { have, wanted, .. } = warning else {
+        return false;
+    };
+    let reserved = excused(state).filter(|node| node.record.full_copy).count();
+    reserved > 0 && have + reserved >= *wanted
+}

@@ -1,0 +1,12 @@
+//! Features: one directory each, with its state, inputs, rules, views and tests.
+//!
+//! A feature reads the kernel's state. It gets its way by a claim (`kernel::claims`), or by actions that it adds to the plan under the
+//! kernel's permits. `crate::planning` and [`Core`](crate::Core) call the features in a fixed order.
+
+pub mod backups;
+pub mod health;
+pub mod history;
+pub mod incidents;
+pub mod maintenance;
+pub mod scaling;
+pub mod upgrades;

@@ -1,0 +1,89 @@
+//! The observers that run, and the read load that nodes report.
+
+use axolotl_common::registry_api::{NodeState, ObserverStatus};
+
+use super::{
+    observers::{Observer, ObserverFleet},
+    types::LoadTarget,
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::history::serving,
+    kernel::{
+        fleet::lifecycle::Managed,
+        nodes::{Node, liveness::Verdicts},
+        state::State,
+    },
+};
+
+fn reads_of(node: &Node) -> u32 {
+    let beat = node.live.beat.as_ref();
+    let resources = beat.and_then(|(_, beat)| beat.resources);
+    let reads = resources.and_then(|resources| resources.reads);
+    reads.map_or(0, |reads| reads.per_second)
+}
+
+/// Returns the observers that this registry started, and how many there are to be.
+pub(crate) fn observers(cluster: &Cluster, verdicts: &Verdicts) -> ObserverFleet {
+    let managed = cluster.kernel.fleet.managed().values();
+    let present = managed.filter(|managed| managed.record.observer && managed.is_wanted());
+    let observer = |managed: &Managed| {
+        let label = &managed.record.label;
+        let node = cluster.kernel.nodes.node_run_by(label);
+        let verdict = node.and_then(|node| verdicts.get(&node.record.label));
+        Observer {
+            label: label.clone(),
+            number: managed.record.number,
+            is_ready: verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy),
+            serves: node.is_some_and(|node| {
+                serving::serves_history(&cluster.kernel, &node.record.label, verdicts)
+            }),
+            reads: node.map_or(0, reads_of),
+        }
+    };
+    ObserverFleet {
+        wanted: cluster.scaling.wanted(&cluster.kernel.rules.observers),
+        present: present.map(observer).collect(),
+    }
+}
+
+/// Returns the nodes whose reports about load count: those that report in time, and are no strangers.
+fn reporters(state: &State, now: Now) -> impl Iterator<Item = &Node> {
+    state.nodes.all().values().filter(move |node| {
+        let beat = node.live.beat.as_ref();
+        let in_time = beat
+            .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after);
+        in_time && state.may_validate(&node.record)
+    })
+}
+
+/// Returns the load in the unit of the target; `None` when nobody reports.
+pub(crate) fn load(state: &State, target: LoadTarget, now: Now) -> Option<u64> {
+    let mut load = None;
+    for node in reporters(state, now) {
+        let beat = node.live.beat.as_ref();
+        let resources = beat.and_then(|(_, beat)| beat.resources);
+        let own = match target {
+            LoadTarget::ReadsPerSecond(_) => reads_of(node),
+            LoadTarget::CpuPercent(_) if !node.record.observer => 0,
+            LoadTarget::CpuPercent(_) => resources.map_or(0, |resources| resources.cpu_percent),
+        };
+        load = Some(load.unwrap_or(0_u64).saturating_add(own.into()));
+    }
+    load
+}
+
+/// Returns the observers, as `/status` shows them.
+pub(crate) fn observers_shown(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> ObserverStatus {
+    let fleet = observers(cluster, verdicts);
+    let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_of(node)));
+    ObserverStatus {
+        min: cluster.kernel.rules.observers.min,
+        max: cluster.kernel.rules.observers.max,
+        requested: cluster.scaling.requested,
+        target: fleet.wanted,
+        healthy: fleet.present.iter().filter(|one| one.is_ready).count(),
+        reads_per_second: reads.fold(0, u64::saturating_add),
+    }
+}

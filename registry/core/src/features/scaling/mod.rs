@@ -1,0 +1,85 @@
+//! Scaling: observers by load or on request (`load`, [`autoscaler`], `observers`), and spares ([`spares`], `spare_reports`, `stalls`).
+//! The number of validators is the kernel's.
+
+pub mod autoscaler;
+pub(crate) mod load;
+pub(crate) mod observers;
+pub(crate) mod spare_reports;
+pub mod spares;
+pub(crate) mod stalls;
+pub mod types;
+
+use self::types::ObserverEvent;
+use crate::{
+    Now,
+    cluster::Cluster,
+    kernel::planner::{desired::Desired, observed::Observed},
+    types::{call::CallError, effect::Output, refusal::Refusal, stored::Write},
+};
+
+/// Adapts the number of observers to the load. Returns the decision, if there is one.
+pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<ObserverEvent> {
+    let rules = cluster.kernel.rules.observers;
+    let can_start =
+        cluster.kernel.membership.chain().is_some() && cluster.kernel.fleet.runs_nodes();
+    let target = rules.target.filter(|_| can_start)?;
+    let Some(load) = load::load(&cluster.kernel, target, now) else {
+        // What the load was meanwhile is not known.
+        cluster.scaling.interrupt();
+        return None;
+    };
+    let before = cluster.scaling.wanted(&rules);
+    cluster.scaling.review(&rules, load, now);
+    let wanted = cluster.scaling.wanted(&rules);
+    (wanted != before).then_some(ObserverEvent::ObserversScaled {
+        before,
+        wanted,
+        load,
+        target,
+    })
+}
+
+/// Sets the number of observers that run at least.
+pub(crate) fn request_observers(
+    cluster: &mut Cluster,
+    requested: usize,
+    out: &mut Output,
+) -> Result<ObserverEvent, CallError> {
+    if cluster.kernel.membership.chain().is_none() {
+        return Err(Refusal::StillForming.into());
+    }
+    let rules = cluster.kernel.rules.observers;
+    if !(rules.min..=rules.max).contains(&requested) {
+        let (min, max) = (rules.min, rules.max);
+        let target = requested;
+        return Err(Refusal::ObserverLimits { target, min, max }.into());
+    }
+    out.persist(Write::Observers(requested));
+    cluster.scaling.requested = requested;
+    let fleet = load::observers(cluster, &cluster.kernel.verdicts(out.at.now));
+    Ok(ObserverEvent::ObserversRequested {
+        have: fleet.present.len(),
+        requested,
+        wanted: fleet.wanted,
+    })
+}
+
+/// Remembers which nodes are the spares, and follows their progress.
+pub(crate) fn review_spares(
+    cluster: &mut Cluster,
+    desired: &Desired,
+    observed: &Observed,
+    now: Now,
+) {
+    if cluster.kernel.rules.spare_nodes == 0 {
+        return;
+    }
+    let kept = spares::kept(desired, observed);
+    cluster
+        .spares
+        .keep(kept.map(|spare| spare.label.clone()).collect());
+    let reports = spare_reports::reports(&cluster.kernel, &observed.candidates, now);
+    // Long enough for two restarts with their back-off.
+    let timeout = 2 * cluster.kernel.rules.timings.unhealthy_after;
+    cluster.spares.review(reports, timeout, now);
+}

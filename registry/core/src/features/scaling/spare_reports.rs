@@ -1,0 +1,92 @@
+//! What the planner and `/status` need to know about spares.
+
+use axolotl_common::registry_api::CatchUp;
+
+use super::{spares::SpareLimits, stalls::SpareReport};
+use crate::{
+    Now,
+    cluster::Cluster,
+    kernel::{
+        nodes::liveness::{RuntimeFact, Verdicts},
+        observe::candidates,
+        planner::observed::{Candidate, Seat, Stage},
+        state::State,
+    },
+    types::reason::Reason,
+};
+
+/// Returns the limits at this moment.
+pub(crate) fn limits(
+    cluster: &Cluster,
+    seats: &[Seat],
+    verdicts: &Verdicts,
+    now: Now,
+) -> SpareLimits {
+    SpareLimits {
+        disk_room: disk_room(
+            &cluster.kernel,
+            seats,
+            &candidates::candidates(&cluster.kernel, verdicts, now),
+        ),
+        is_upgrading: cluster
+            .upgrades
+            .last()
+            .is_some_and(|upgrade| upgrade.phase.is_active() || upgrade.turn.is_some()),
+        has_displaced_nodes: cluster.maintenance.has_displaced_nodes(),
+    }
+}
+
+/// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
+/// more node stays free: a spare that filled the disk would stop every validator.
+fn disk_room(state: &State, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
+    if !state.rules.shares_disk || state.rules.spare_nodes == 0 {
+        return None;
+    }
+    let managed = seats.iter().filter(|seat| seat.instance.is_some());
+    let reports = managed.filter_map(|seat| {
+        let node = state.nodes.by_key(&seat.member.public_key)?;
+        node.live.beat.as_ref()?.1.resources
+    });
+    // Some file systems report no size at all.
+    let mut reports: Vec<_> = reports.filter(|one| one.disk_total_bytes > 0).collect();
+    reports.sort_by_key(|one| one.data_bytes);
+    let typical = reports.get(reports.len().saturating_sub(1) / 2)?;
+    let copies = typical.disk_free_bytes.checked_div(typical.data_bytes)?;
+    let joining = candidates.iter().filter(|one| one.stage != Stage::Ready);
+    let copies = usize::try_from(copies).unwrap_or(usize::MAX);
+    Some(copies.saturating_sub(1 + joining.count()))
+}
+
+/// Returns the progress of the registered candidates.
+pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
+    let report = |candidate: &Candidate| {
+        let node = state.nodes.all().get(&candidate.label)?;
+        let loops = candidate.stage == Stage::Coming(Reason::CrashLoop);
+        let beat = node.live.beat.as_ref().filter(|_| !loops);
+        let copies =
+            beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
+        let managed = state.fleet.managed_of(&node.record);
+        let awaits_runtime = managed.is_some_and(|managed| {
+            managed.refusal().is_some()
+                || managed.fact() == RuntimeFact::Down(Reason::NotStartedYet)
+        });
+        Some(SpareReport {
+            label: candidate.label.clone(),
+            is_sound: candidate.stage == Stage::Ready || state.is_excused(&node.record, now),
+            has_voted: state.membership.has_named(&node.record.public_key),
+            is_excused: copies || awaits_runtime,
+            position: beat.map(|(_, beat)| beat.height),
+        })
+    };
+    candidates.iter().filter_map(report).collect()
+}
+
+/// Returns how many nodes could replace a validator now, and how many more are on their way.
+pub(crate) fn count(state: &State, verdicts: &Verdicts, now: Now) -> (usize, usize) {
+    let all = candidates::candidates(state, verdicts, now);
+    let ready = all.iter().filter(|one| one.stage == Stage::Ready).count();
+    (ready, all.len() - ready)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,209 @@
+//! Spares, from their heartbeats to the plan and the status.
+
+use std::time::Duration;
+
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{CatchUp, Resources, Role, SpareStatus},
+};
+
+use crate::{
+    Now,
+    cluster::{Cluster, tests::*},
+    features::health::warnings::{self, Warning},
+    kernel::discovery,
+    planning,
+    types::{
+        instance::{ManagedRecord, Origin},
+        plan::{Action, Need, Plan},
+        reason::Removal,
+    },
+    views::status,
+};
+
+const SECOND: Now = Duration::from_secs(1);
+
+/// Four validators and the spare node5, which is ready at [`AT`].
+fn with_spare(runs_nodes: bool) -> Cluster {
+    let mut state = state(4);
+    state.kernel.rules.spare_nodes = 1;
+    if runs_nodes {
+        state.kernel.fleet.enable();
+    }
+    for number in 1..=5 {
+        manage(&mut state, number);
+    }
+    pass(&mut state, AT - SECOND, 100, Some(100));
+    pass(&mut state, AT, 100, Some(100));
+    state
+}
+
+/// Lets the validators report this head, and the spare its own; returns the plan.
+fn pass(state: &mut Cluster, now: Now, head: u64, of_spare: Option<u64>) -> Plan {
+    for i in 1..=4 {
+        beat(state, now, i, head);
+    }
+    if let Some(height) = of_spare {
+        beat(state, now, 5, height);
+    }
+    planning::plan(state, now, None)
+}
+
+fn shown(state: &Cluster, now: Now) -> SpareStatus {
+    status::status(state, now, status::Overview::default()).spares
+}
+
+#[test]
+fn a_spare_stands_by_and_is_polled_while_it_is_not_ready() {
+    let mut state = with_spare(true);
+    let seen = |state: &Cluster, now| {
+        let health = discovery::health(&state.kernel, now, &NodeId::numbered(5), true).unwrap();
+        let ready = shown(state, now).ready;
+        (ready, health.role, health.heartbeat_interval_ms)
+    };
+    assert_eq!(seen(&state, AT), (1, Role::Standby, 0));
+    for (second, height, expected) in [
+        (1, 100, (0, Role::Learner, 250)),
+        (2, 200, (0, Role::Standby, 250)),
+        (3, 200, (1, Role::Standby, 0)),
+        (99, 200, (1, Role::Standby, 0)),
+    ] {
+        let now = AT + second * SECOND;
+        assert_eq!(pass(&mut state, now, 200, Some(height)).actions, []);
+        assert_eq!(seen(&state, now), expected, "after {second} s");
+    }
+}
+
+#[test]
+fn a_spare_that_misses_a_heartbeat_is_not_ready() {
+    let mut state = with_spare(true);
+    for (second, ready) in [(6, 1), (8, 0)] {
+        pass(&mut state, AT + second * SECOND, 100, None);
+        assert_eq!(shown(&state, AT + second * SECOND).ready, ready);
+    }
+}
+
+#[test]
+fn a_stalled_spare_is_replaced() {
+    let mut state = with_spare(true);
+    for second in [1, 10, 20, 30, 31] {
+        let plan = pass(&mut state, AT + second * SECOND, 200, Some(100));
+        assert_eq!(plan.actions, [], "after {second} s");
+    }
+    let now = AT + 31 * SECOND;
+    let (label, why) = (NodeId::numbered(5), Removal::Stalled);
+    let removal = Action::Remove {
+        label: label.clone(),
+        why,
+    };
+    assert_eq!(planning::plan(&mut state, now, None).actions, [removal]);
+    state
+        .kernel
+        .fleet
+        .update(&label, &mut output(), |record| record.removing = Some(why));
+    let why = Need::Spares { have: 0, wanted: 1 };
+    let actions = planning::plan(&mut state, now, None).actions;
+    assert_eq!(actions.first(), Some(&Action::Spawn { why }));
+}
+
+#[test]
+fn a_spare_that_waits_for_its_start_has_not_stalled() {
+    let mut state = state(4);
+    state.kernel.rules.spare_nodes = 1;
+    state.kernel.fleet.enable();
+    for number in 1..=4 {
+        manage(&mut state, number);
+    }
+    let inherited = ManagedRecord::new(5, Origin::Registry);
+    state.kernel.fleet.put(vec![inherited], &mut output());
+    for second in [0, 10, 20, 30, 40] {
+        let plan = pass(&mut state, AT + second * SECOND, 100, None);
+        let start = Action::Start(NodeId::numbered(5));
+        assert_eq!(plan.actions, [start], "after {second} s");
+    }
+}
+
+#[test]
+fn a_stalled_spare_that_advances_before_its_removal_is_kept() {
+    let mut state = with_spare(true);
+    for second in [1, 10, 20, 30, 31] {
+        pass(&mut state, AT + second * SECOND, 200, Some(100));
+    }
+    assert!(state.kernel.claims.stalled.contains(&NodeId::numbered(5)));
+    let plan = pass(&mut state, AT + 32 * SECOND, 200, Some(200));
+    assert_eq!(plan.actions, []);
+}
+
+#[test]
+fn a_spare_that_copies_contract_storage_has_not_stalled() {
+    let mut state = with_spare(true);
+    for second in [1, 20, 40, 60] {
+        let now = AT + second * SECOND;
+        beat_of(&mut state, now, 5, &[], |beat| {
+            beat.height = Height(100);
+            beat.catching_up = Some(CatchUp::State {
+                accounts: 7,
+                percent: 50,
+                left_s: None,
+            });
+        });
+        assert_eq!(
+            pass(&mut state, now, 200, None).actions,
+            [],
+            "after {second} s"
+        );
+    }
+}
+
+#[test]
+fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
+    let table = [
+        (true, 199, Some(0)),
+        (true, 200, Some(1)),
+        (true, 450, Some(3)),
+        (false, 0, None),
+    ];
+    for (shares_disk, free, expected) in table {
+        let mut state = with_spare(true);
+        state.kernel.rules.shares_disk = shares_disk;
+        // One validator is an archive, and one still fetches the older blocks.
+        for (i, data_bytes) in (1..).zip([900, 100, 10, 100]) {
+            beat_of(&mut state, AT + SECOND, i, &[], |beat| {
+                beat.resources = Some(Resources {
+                    cpu_percent: 0,
+                    memory_bytes: 0,
+                    disk_free_bytes: free,
+                    disk_total_bytes: 2_000,
+                    disk_id: 0,
+                    data_bytes,
+                    reads: None,
+                    finality: None,
+                });
+            });
+        }
+        let limits = planning::observe(&state, AT + SECOND, None).spares;
+        assert_eq!(limits.disk_room, expected, "{free} free");
+    }
+}
+
+#[test]
+fn a_spare_on_its_way_is_missing_only_where_operators_start_them() {
+    for managed in [true, false] {
+        let mut state = with_spare(managed);
+        assert_eq!(warnings::spare_warning(&state.kernel, AT), None);
+        let now = AT + SECOND;
+        pass(&mut state, now, 200, Some(100));
+        let missing = |wanted| Warning::SparesMissing {
+            ready: 0,
+            wanted,
+            managed,
+        };
+        let expected = (!managed).then(|| missing(1));
+        assert_eq!(warnings::spare_warning(&state.kernel, now), expected);
+        state.kernel.rules.spare_nodes = 2;
+        assert_eq!(
+            warnings::spare_warning(&state.kernel, now),
+            Some(missing(2))
+        );
+    }
+}

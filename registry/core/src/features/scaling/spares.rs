@@ -1,0 +1,216 @@
+//! Spares: the first `SPARE_NODES` candidates that no seat needs. They have no mark of their own, so a replacement, a recovery
+//! and a higher number of validators use them like any candidate, and a validator that lost its seat can become one.
+//!
+//! Validators come first. A new spare copies the state from them, and the runtime starts one node at a time, so none is added
+//! while a seat is to be filled.
+//!
+//! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may fail, the next spare, which
+//! is started in the emptiest zone, takes a seat back there. So does a hand-started node that returns after a reboot.
+
+use axolotl_common::{Member, NodeId};
+
+use crate::{
+    kernel::planner::{
+        View, cordon,
+        desired::Desired,
+        is_victim,
+        observed::{Candidate, Condition, Observed, Seat, Stage},
+        permits::Operation,
+        placement::Occupancy,
+        propose, ready_member, swapped, vacancies, victims,
+    },
+    mutant,
+    types::{
+        plan::{Action, Need, Plan, SeatChange, Waiting},
+        reason::Reason,
+    },
+};
+
+/// What limits adding spares, and moving seats to them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SpareLimits {
+    /// How many more spares fit on the disk, where the nodes share one.
+    pub(crate) disk_room: Option<usize>,
+    pub(crate) is_upgrading: bool,
+    /// Whether a maintenance has displaced validators, which stand by like spares.
+    pub(crate) has_displaced_nodes: bool,
+}
+
+/// Returns how many candidates the seats need. No node is started for an owned seat: its owner may endorse a spare instead.
+fn for_seats(desired: &Desired, observed: &Observed) -> usize {
+    if observed.owners.is_some() {
+        return 0;
+    }
+    vacancies::newcomers(desired, observed, victims(observed).len())
+        .max(vacancies::of_locked_record(observed))
+}
+
+/// Returns the spares, ready or not.
+pub fn kept<'a>(desired: &Desired, observed: &'a Observed) -> impl Iterator<Item = &'a Candidate> {
+    let rest = observed.candidates.iter();
+    rest.skip(for_seats(desired, observed))
+        .take(observed.rules.spare_nodes)
+}
+
+/// Whether an instance runs a spare that is still syncing, which may take longer than its turn of an upgrade.
+pub(crate) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
+    // The upgrade may be the remedy for a release that the runtime cannot start.
+    !view.observed.is_refused()
+        && kept(view.desired, view.observed).any(|spare| {
+            let syncs = matches!(
+                spare.stage,
+                Stage::Coming(Reason::Starting | Reason::NoHeartbeatYet | Reason::Syncing)
+            );
+            syncs && spare.instance.as_ref().is_some_and(|(own, _)| own == label)
+        })
+}
+
+/// Adds the spares that are missing, or else uses one to relieve a zone.
+pub(crate) fn maintain(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
+    let observed = view.observed;
+    for spare in kept(view.desired, observed) {
+        if let Stage::Coming(why) = &spare.stage {
+            let (node, why) = (spare.label.clone(), why.clone());
+            plan.waiting.push(Waiting::SpareNotReady { node, why });
+        }
+    }
+    if is_calm(view) || mutant!(SpareBeforeValidator) {
+        replenish(view, limits, plan);
+        rebalance(view, limits, plan);
+    }
+}
+
+fn is_calm(view: View<'_>) -> bool {
+    let observed = view.observed;
+    observed.voting() >= observed.quorum_now()
+        && (observed.owners.is_some() || !observed.seats.iter().any(is_victim))
+        && !view.is_restarting()
+}
+
+fn replenish(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
+    let View {
+        desired, observed, ..
+    } = view;
+    let (there, wanted) = (observed.candidates.len(), observed.rules.spare_nodes);
+    // With fewer candidates than the seats need, this plan adds those, and the next one the spares.
+    let Some(have) = there.checked_sub(for_seats(desired, observed)) else {
+        return;
+    };
+    // Spares in a reserved zone return, and each validator that leaves its seat there becomes one.
+    let reserved = observed.cordon.as_ref().map_or(0, |hold| hold.spares);
+    let have = have + reserved + cordon::moves(observed);
+    if have >= wanted || !view.may(Operation::AddSpare, plan) {
+        return;
+    }
+    let missing = wanted - have;
+    let room = observed.room(false);
+    let disk_room = limits.disk_room.unwrap_or(missing);
+    if disk_room < missing {
+        let missing = missing - disk_room;
+        plan.waiting.push(Waiting::SpareSpace { missing });
+    } else if room < missing {
+        plan.waiting.push(Waiting::Room {
+            missing,
+            living: observed.living,
+            most: observed.rules.max_nodes,
+        });
+    }
+    for have in (have..wanted).take(room.min(disk_room)) {
+        let why = Need::Spares { have, wanted };
+        plan.actions.push(Action::Spawn { why });
+    }
+}
+
+/// Gives a spare the seat of a validator in a zone that is too full, while all validators vote and nothing else is going on.
+/// Each such move evens out the zones, so the moves end.
+fn rebalance(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
+    let View {
+        desired, observed, ..
+    } = view;
+    let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
+    let is_at_rest = observed.pending.is_none()
+        && may_rebalance(desired, observed, limits)
+        && plan
+            .actions
+            .iter()
+            .all(|action| matches!(action, Action::Dismiss(_)))
+        && observed.seats.iter().all(votes);
+    if !is_at_rest {
+        return;
+    }
+    if let Some((seat, newcomer)) = next_move(desired, observed, limits)
+        && view.may(Operation::Rebalance, plan)
+    {
+        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let members = swapped(observed, seat, newcomer);
+        propose(observed, members, SeatChange::Moved { node, by }, plan);
+    }
+}
+
+/// Whether nothing lasting stands in the way of a move.
+fn may_rebalance(desired: &Desired, observed: &Observed, limits: SpareLimits) -> bool {
+    !observed.awaits_approval()
+        && !limits.is_upgrading
+        && observed.seats.len() == desired.validators
+        && !observed.seats.iter().any(is_victim)
+}
+
+/// Whether a spare is about to take a seat: that of a validator which is replaced, or one in a zone that is too full.
+pub(crate) fn is_unsettled(desired: &Desired, observed: &Observed, limits: SpareLimits) -> bool {
+    let has_spare = |seat: &Seat| {
+        let mut all = observed.candidates.iter();
+        all.any(|spare| spare.stage == Stage::Ready && observed.may_take(spare, seat))
+    };
+    victims(observed).into_iter().any(has_spare)
+        || (may_rebalance(desired, observed, limits)
+            && next_move(desired, observed, limits).is_some())
+}
+
+/// Returns a seat, and the spare with which it would even out the zones.
+fn next_move<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    limits: SpareLimits,
+) -> Option<(&'a Seat, &'a Member)> {
+    let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
+    // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says. So do those that a maintenance displaced.
+    let others = observed
+        .candidates
+        .iter()
+        .filter(|one| one.instance.is_none() || limits.has_displaced_nodes);
+    let mut spares = kept(desired, observed).chain(others);
+    spares.find_map(|spare| {
+        let newcomer = ready_member(spare)?;
+        Some((displaced_by(spare, observed, &occupancy)?, newcomer))
+    })
+}
+
+/// Returns the validator whose seat is better off with this spare: in the fullest zone, a managed one, a follower, the newest.
+/// An archive gives way only to another archive.
+fn displaced_by<'a>(
+    spare: &Candidate,
+    observed: &'a Observed,
+    occupancy: &Occupancy<'_>,
+) -> Option<&'a Seat> {
+    let to = spare.zone.as_ref()?;
+    let archives = &observed.archives;
+    let gives_way = |seat: &&Seat| {
+        let is_relieved = |from| occupancy.is_relieved(from, to) || mutant!(MovedInVain);
+        observed.may_take(spare, seat)
+            && seat.zone.as_ref().is_some_and(is_relieved)
+            && (archives.contains(&spare.label) || !archives.contains(&seat.member.node_id))
+    };
+    let seats = observed.seats.iter().filter(gives_way);
+    seats.max_by_key(|seat| {
+        let neighbours = occupancy.staying(seat.zone.as_ref());
+        (
+            neighbours,
+            seat.instance.is_some(),
+            !seat.leads,
+            seat.number,
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,282 @@
+//! Spares in the plan.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::{
+    NodeId,
+    registry_api::{Notice, RecoveryPhase, UpgradePhase},
+};
+
+use crate::{
+    Now,
+    features::upgrades::{turns::Rollout, types::UpgradeStep},
+    kernel::{
+        fleet::STOP_GRACE,
+        planner::{observed::Stage, permits::Brake},
+    },
+    planning::{
+        Snapshot, decide,
+        tests::{
+            world::{Life, World},
+            zones::{fullest, zones},
+            *,
+        },
+    },
+    types::{
+        plan::{Action, Need, Recovering, SeatChange},
+        reason::{Reason, Removal, Stop},
+    },
+};
+
+/// Lets a world bring about this many spares.
+fn with_spares(mut world: World, spares: usize) -> World {
+    world.rules.spare_nodes = spares;
+    wait(&mut world, 100);
+    assert_eq!((world.spawned, ready(&world).len()), (spares, spares));
+    world
+}
+
+fn wait(world: &mut World, steps: u8) {
+    happen(world, &Event::Wait(steps)).unwrap();
+}
+
+/// Returns the numbers of the nodes that could take a seat.
+fn ready(world: &World) -> BTreeSet<u64> {
+    let candidates = world.observe().kernel.candidates.into_iter();
+    let ready = candidates.filter(|candidate| candidate.stage == Stage::Ready);
+    ready.map(|candidate| candidate.number).collect()
+}
+
+fn actions(world: &World, observed: &Snapshot) -> Vec<Action> {
+    decide(&world.desired(), observed, world.now).actions
+}
+
+fn spawn(have: usize, wanted: usize) -> Action {
+    let why = Need::Spares { have, wanted };
+    Action::Spawn { why }
+}
+
+fn upgrade_of(numbers: &[u64]) -> Option<Rollout> {
+    Some(Rollout {
+        to_revive: Vec::new(),
+        awaits_blocks: false,
+        relapse: None,
+        phase: UpgradePhase::Upgrading,
+        allow_stop: false,
+        turn: None,
+        others: numbers.iter().copied().map(NodeId::numbered).collect(),
+    })
+}
+
+#[test]
+fn a_spare_gets_the_seat_before_another_is_added() {
+    // MAX_NODES leaves no room of its own.
+    let mut world = with_spares(World::new(4, 4, false), 1);
+    happen(&mut world, &Event::Stop(1)).unwrap();
+    world.now += STOP_GRACE;
+    let planned = world.plan().actions;
+    let is_swap = |why: &SeatChange| matches!(why, SeatChange::Replaced { .. });
+    assert!(
+        matches!(&planned[..], [Action::Propose { why, .. }] if is_swap(why)),
+        "{planned:?}"
+    );
+    wait(&mut world, 100);
+    assert_eq!(world.set, [1, 5, 3, 4]);
+    assert_eq!((world.spawned, ready(&world)), (2, [6].into()));
+}
+
+#[test]
+fn a_recovery_waits_for_no_new_node() {
+    let mut world = with_spares(World::new(4, 10, false), 2);
+    for place in [1, 2] {
+        happen(&mut world, &Event::Stop(place)).unwrap();
+    }
+    world.now += STOP_GRACE;
+    let mut observed = world.observe();
+    observed.kernel.recovering = Some(Recovering {
+        phase: RecoveryPhase::Surveying,
+        summary: Notice::default(),
+        locked: Vec::new(),
+    });
+    assert_eq!(actions(&world, &observed), []);
+    assert_eq!(ready(&world), [5, 6].into());
+}
+
+#[test]
+fn scaling_uses_the_spares_and_keeps_their_number() {
+    let mut world = with_spares(World::new(4, 5, false), 1);
+    happen(&mut world, &Event::Scale(5)).unwrap();
+    assert_eq!(world.pending, Some(vec![1, 2, 3, 4, 5]));
+    wait(&mut world, 100);
+    assert_eq!(ready(&world), [6].into());
+    happen(&mut world, &Event::Scale(3)).unwrap();
+    wait(&mut world, 100);
+    assert_eq!((world.set.len(), world.nodes.len()), (3, 4));
+    world.rules.spare_nodes = 0;
+    wait(&mut world, 100);
+    assert_eq!((world.spawned, world.nodes.len()), (2, 3));
+}
+
+#[test]
+fn spares_are_added_when_nothing_is_in_the_way() {
+    type Obstacle = fn(&mut Snapshot);
+    let mut world = World::new(4, 4, false);
+    world.rules.spare_nodes = 2;
+    let table: [(&str, Obstacle, usize); 9] = [
+        ("nothing", |_| {}, 2),
+        ("a small disk", |o| o.spares.disk_room = Some(1), 1),
+        ("a full disk", |o| o.spares.disk_room = Some(0), 0),
+        ("another node", |o| o.kernel.living += 1, 1),
+        (
+            "a refusal",
+            |o| {
+                o.kernel.brakes.push(Brake::CannotHeal {
+                    fault: Default::default(),
+                });
+            },
+            0,
+        ),
+        ("no runtime", |o| o.kernel.runs_nodes = false, 0),
+        (
+            "a back-off",
+            |o| o.kernel.brakes.push(Brake::SpawnPause { until: Now::MAX }),
+            0,
+        ),
+        (
+            "a pause",
+            |o| {
+                o.kernel
+                    .brakes
+                    .push(Brake::SpareMayReturn { until: Now::MAX });
+            },
+            0,
+        ),
+        (
+            "no contact",
+            |o| o.kernel.brakes.push(Brake::Contact { have: 0, needed: 2 }),
+            0,
+        ),
+    ];
+    for (what, obstacle, added) in table {
+        let mut observed = world.observe();
+        obstacle(&mut observed);
+        let expected: Vec<Action> = (0..added).map(|have| spawn(have, 2)).collect();
+        assert_eq!(actions(&world, &observed), expected, "{what}");
+    }
+}
+
+#[test]
+fn a_stopped_spare_may_return_before_it_is_replaced() {
+    let mut world = with_spares(World::new(4, 10, false), 1);
+    world.nodes.get_mut(&5).unwrap().life = Life::Stopped { at: world.now };
+    let mut observed = world.observe();
+    let (label, why) = (NodeId::numbered(5), Removal::Stopped(Stop::ByHand));
+    let replaced = [spawn(0, 1), Action::Remove { label, why }];
+    assert_eq!(actions(&world, &observed), replaced);
+    let until = Some(world.now + STOP_GRACE);
+    observed
+        .kernel
+        .brakes
+        .extend(until.map(|until| Brake::SpareMayReturn { until }));
+    let planned = decide(&world.desired(), &observed, world.now);
+    assert_eq!((planned.actions, planned.next), (vec![], until));
+}
+
+#[test]
+fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
+    let world = with_spares(World::new(4, 10, false), 1);
+    let table: [(Stage, &[u64], Option<u64>); 4] = [
+        (Stage::Ready, &[4, 5], Some(5)),
+        (Stage::Coming(Reason::Syncing), &[4, 5], Some(4)),
+        (Stage::Coming(Reason::Syncing), &[5], None),
+        (Stage::Coming(Reason::CrashLoop), &[5], Some(5)),
+    ];
+    for (stage, others, next) in table {
+        let mut observed = world.observe();
+        observed.kernel.candidates[0].stage = stage.clone();
+        observed.rollout = upgrade_of(others);
+        let restart = |number| Action::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
+        let expected = Vec::from_iter(next.map(restart));
+        assert_eq!(actions(&world, &observed), expected, "{stage:?}");
+    }
+}
+
+#[test]
+fn spares_are_spread_and_stay_so_when_there_are_too_many() {
+    let mut world = with_spares(World::in_zones(4, 10, &zones(4)), 3);
+    let held = |world: &World| {
+        let spares = ready(world).into_iter();
+        let zones = spares.map(|number| world.nodes[&number].zone.clone());
+        zones.collect::<BTreeSet<_>>().len()
+    };
+    assert_eq!(held(&world), 3);
+    world.nodes.get_mut(&6).unwrap().zone = world.nodes[&5].zone.clone();
+    world.rules.spare_nodes = 2;
+    wait(&mut world, 100);
+    assert_eq!((ready(&world), held(&world)), ([5, 7].into(), 2));
+}
+
+#[test]
+fn the_next_spare_takes_a_seat_back_to_the_zone_that_lost_one() {
+    for victim in 0..4 {
+        let mut world = with_spares(World::in_zones(4, 10, &zones(4)), 1);
+        happen(&mut world, &Event::Stop(victim)).unwrap();
+        wait(&mut world, 200);
+        assert!(world.is_whole(), "{victim}: {:?}", world.set);
+        let counts = (fullest(&world), world.spawned, ready(&world).len());
+        assert_eq!(counts, (1, 2, 1), "{victim}: {:?}", world.nodes);
+    }
+}
+
+#[test]
+fn a_voting_validator_is_moved_only_at_rest() {
+    type Obstacle = fn(&mut Snapshot);
+    let zones = zones(4);
+    let mut world = with_spares(World::in_zones(4, 10, &zones), 1);
+    world.nodes.get_mut(&4).unwrap().zone = Some(zones[2].clone());
+    world.nodes.get_mut(&5).unwrap().zone = Some(zones[3].clone());
+    let table: [(&str, Obstacle, Option<u64>); 9] = [
+        ("nothing", |_| {}, Some(4)),
+        ("it leads", |o| o.kernel.seats[3].leads = true, Some(3)),
+        (
+            "it is an archive",
+            |o| o.kernel.archives = [NodeId::numbered(4)].into(),
+            Some(3),
+        ),
+        (
+            "others run it",
+            |o| o.kernel.seats[3].instance = None,
+            Some(3),
+        ),
+        ("old reports", |o| o.kernel.seats[0].lately = false, None),
+        ("an upgrade", |o| o.rollout = upgrade_of(&[]), None),
+        (
+            "no spares are kept",
+            |o| o.kernel.rules.spare_nodes = 0,
+            None,
+        ),
+        (
+            "the spare lags",
+            |o| o.kernel.candidates[0].stage = Stage::Coming(Reason::Behind),
+            None,
+        ),
+        (
+            "its zone has a validator",
+            |o| o.kernel.candidates[0].zone = o.kernel.seats[0].zone.clone(),
+            None,
+        ),
+    ];
+    for (what, obstacle, expected) in table {
+        let mut observed = world.observe();
+        obstacle(&mut observed);
+        let mut planned = actions(&world, &observed).into_iter();
+        let moved = planned.find_map(|action| match action {
+            Action::Propose {
+                why: SeatChange::Moved { node, .. },
+                ..
+            } => node.number(),
+            _ => None,
+        });
+        assert_eq!(moved, expected, "{what}");
+    }
+}

@@ -1,0 +1,86 @@
+//! Which nodes are the spares, and which of them have stalled. None of this is durable.
+//!
+//! A candidate that is on its way keeps another one from being added, so a broken spare would block the replacement that it is
+//! kept for. Only a node that has worked before can stall: the successor of one that never worked would fail in the same way.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use axolotl_common::{Height, NodeId};
+
+use crate::Now;
+
+/// A candidate at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct SpareReport {
+    pub(crate) label: NodeId,
+    /// Whether the node could replace a validator now, or is restarted for an upgrade.
+    pub(crate) is_sound: bool,
+    /// Whether a lack of progress proves nothing now: the node copies a state, whose contract storage is not reported, or the runtime
+    /// has yet to start it, and would start a successor no sooner.
+    pub(crate) is_excused: bool,
+    /// Whether the node was a validator once.
+    pub(crate) has_voted: bool,
+    /// `None` without a heartbeat, and in a crash loop.
+    pub(crate) position: Option<Height>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Watch {
+    position: Option<Height>,
+    /// Since when the node is neither sound nor advancing.
+    stuck_since: Option<Now>,
+    /// Decided by a review, not by the clock: a pause between two reviews says nothing about the node.
+    is_stalled: bool,
+}
+
+/// The spares as of the last plan.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Spares {
+    kept: Vec<NodeId>,
+    /// Candidates that have worked before; `None` before the first review.
+    watches: Option<BTreeMap<NodeId, Watch>>,
+}
+
+impl Spares {
+    /// Returns the spares.
+    pub(crate) fn kept(&self) -> &[NodeId] {
+        &self.kept
+    }
+
+    pub(crate) fn keep(&mut self, labels: Vec<NodeId>) {
+        self.kept = labels;
+    }
+
+    /// Returns the candidates that have made no progress for the timeout.
+    pub(crate) fn stalled(&self) -> impl Iterator<Item = &NodeId> {
+        self.watches
+            .iter()
+            .flatten()
+            .filter(|(_, watch)| watch.is_stalled)
+            .map(|(label, _)| label)
+    }
+
+    /// Follows the progress of all candidates. One that is stuck for `timeout` has stalled.
+    pub(crate) fn review(&mut self, reports: Vec<SpareReport>, timeout: Duration, now: Now) {
+        let before = self.watches.take();
+        let watches = reports.into_iter().filter_map(|report| {
+            let known = before.as_ref().and_then(|all| all.get(&report.label));
+            // What an earlier process of the registry saw of a node is unknown.
+            let has_worked = report.is_sound || report.has_voted || before.is_none();
+            let last = known.copied().or(has_worked.then(Watch::default))?;
+            let position = report.position.or(last.position);
+            let is_stuck = !report.is_sound && !report.is_excused && position == last.position;
+            let stuck_since = is_stuck.then(|| last.stuck_since.unwrap_or(now));
+            let watch = Watch {
+                position,
+                stuck_since,
+                is_stalled: stuck_since.is_some_and(|since| now >= since + timeout),
+            };
+            Some((report.label, watch))
+        });
+        self.watches = Some(watches.collect());
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! Upgrades: another release on every node that the registry runs, one after the other, with the node's own data.
+//!
+//! ```text
+//! Upgrading ⇄ Paused          all run the release ──> Completed
+//!     │ a node ends, hangs or does not vote; or the operator aborts
+//! RollingBack                 all run the earlier one ──> RolledBack
+//!     │ a node cannot go back, or does not vote with the earlier release either
+//! Halted                      such a node is replaced like any other that failed
+//! ```
+//!
+//! The upgrade is durable, with the node whose turn it is; each node's record names the release that it was last started
+//! with. So a registry that starts continues where the last one ended. `turns` decides whose turn it is and
+//! when, `rollout` judges the node whose turn it is, and `steps` performs the steps.
+//!
+//! During its turn a node is away with notice: it is not replaced, and no validator is changed by choice. The turn ends
+//! after a time that the operator may set, and earlier when another validator fails meanwhile.
+
+pub(crate) mod rollout;
+pub(crate) mod steps;
+pub(crate) mod turns;
+pub mod types;
+
+use axolotl_common::{NodeId, registry_api::UpgradePhase};
+
+use self::types::Upgrade;
+use crate::{
+    Now,
+    types::{effect::Output, instance::ManagedRecord, stored::Write},
+};
+
+/// The last upgrade, and the clock of the node whose turn it is.
+#[derive(Clone, Debug)]
+pub struct Upgrades {
+    upgrade: Option<Upgrade>,
+    turn: Option<Clock>,
+    began_in_halt: bool,
+}
+
+impl Upgrades {
+    pub(crate) fn restored(upgrade: Option<Upgrade>) -> Self {
+        Self {
+            upgrade,
+            turn: None,
+            began_in_halt: false,
+        }
+    }
+
+    /// Returns the last upgrade, under way or over.
+    pub fn last(&self) -> Option<&Upgrade> {
+        self.upgrade.as_ref()
+    }
+
+    /// Returns the release of a node that is added now; `None`: the one of the settings.
+    pub fn proven(&self) -> Option<&str> {
+        self.last()?.proven()
+    }
+
+    /// Whether the operator asked this process for the upgrade while the chain was halted.
+    pub(crate) fn began_in_halt(&self) -> bool {
+        self.began_in_halt
+    }
+
+    pub(crate) fn note_request(&mut self, is_halted: bool) {
+        self.began_in_halt = is_halted;
+    }
+
+    pub(crate) fn clock(&self) -> Option<&Clock> {
+        self.turn.as_ref()
+    }
+
+    /// Returns the release with which a managed node is started now; `None`: the one of the settings.
+    pub(crate) fn release_for(&self, record: &ManagedRecord) -> Option<String> {
+        let Some(upgrade) = &self.upgrade else {
+            return record.release.clone();
+        };
+        let has_turn = upgrade.turn.as_ref() == Some(&record.label);
+        let is_revived = upgrade.phase.is_active() && upgrade.revived.contains(&record.label);
+        let is_over = matches!(
+            upgrade.phase,
+            UpgradePhase::Completed | UpgradePhase::RolledBack
+        );
+        let release = match has_turn || is_over || is_revived {
+            true => upgrade.target(),
+            false if record.generation == 0 => upgrade.proven(),
+            false => record.release.as_deref(),
+        };
+        release.map(str::to_owned)
+    }
+
+    /// Returns the instance whose turn it is, and until when it may be away.
+    pub(crate) fn excused(&self) -> Option<(NodeId, Now)> {
+        let (clock, upgrade) = self.turn.as_ref().zip(self.last())?;
+        Some((clock.node.clone(), clock.began + upgrade.turn_timeout()))
+    }
+
+    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut Output) {
+        out.persist(Write::Upgrade(Box::new(upgrade.clone())));
+        self.upgrade = Some(upgrade);
+    }
+
+    /// Gives the node whose turn it is its full timeout again.
+    pub(crate) fn reset_clock(&mut self) {
+        self.turn = None;
+    }
+
+    /// Starts the timeout of the turn at the first attempt to stop its node. A process that cannot be killed gets no extension.
+    pub(crate) fn note_stop(&mut self, now: Now) {
+        if let Some(clock) = self.turn.as_mut().filter(|clock| !clock.is_stop_sent) {
+            (clock.began, clock.is_stop_sent) = (now, true);
+        }
+    }
+
+    /// Records whether the node whose turn it is `works` with its new release.
+    pub(crate) fn tick(&mut self, works: bool, now: Now) {
+        let node = self.last().and_then(|upgrade| upgrade.turn.clone());
+        let before = self
+            .turn
+            .take()
+            .filter(|clock| Some(&clock.node) == node.as_ref());
+        self.turn = node.map(|node| Clock {
+            node,
+            began: before.as_ref().map_or(now, |clock| clock.began),
+            is_stop_sent: before.as_ref().is_some_and(|clock| clock.is_stop_sent),
+            works_since: works.then(|| before.and_then(|clock| clock.works_since).unwrap_or(now)),
+        });
+    }
+}
+
+/// The part of a turn that is lost with the process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Clock {
+    /// The managed node.
+    pub node: NodeId,
+    /// When the turn began, or when this process started.
+    pub began: Now,
+    /// Whether the runtime was asked to stop the node.
+    pub is_stop_sent: bool,
+    /// Since when the node says that it votes, or has caught up where it has no seat.
+    pub works_since: Option<Now>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,373 @@
+//! The core on a simulated store that is cut off at every write in turn.
+
+pub(crate) mod cluster;
+mod departures;
+mod engine;
+pub(crate) mod hand_started;
+mod late_calls;
+pub(crate) mod owners;
+mod signing;
+mod stops;
+
+use std::time::Duration;
+
+use axolotl_common::{
+    KeyPair, ProcessId, Versions, VolumeId,
+    genesis::{GenesisTemplate, Timing, chain_config},
+    registry_api::{Role, RuntimeInfo},
+};
+
+use super::*;
+use crate::types::{
+    instance::Origin,
+    rules::Rules,
+    stored::{StoredEpoch, WriteRefusal},
+};
+
+pub(crate) const NODES: u8 = 4;
+
+pub(crate) fn key(i: u8) -> KeyPair {
+    KeyPair::from_seed(&[i; 32])
+}
+
+fn settings() -> Settings {
+    Settings {
+        rules: Rules::for_validators(NODES.into()),
+        genesis: GenesisTemplate::development(&Timing::default()),
+        authority: key(99).into(),
+        appointment: None,
+    }
+}
+
+/// The disk of a registry, and how many more writes it takes.
+pub(crate) struct Disk {
+    stored: Stored,
+    left: usize,
+}
+
+impl Disk {
+    /// Performs the effects up to the write that fails; `None` when one did.
+    fn settle<T>(&mut self, outcome: Outcome<T>) -> Option<T> {
+        for effect in outcome.effects {
+            if let Effect::Persist(write) = effect {
+                self.left = self.left.checked_sub(1)?;
+                self.stored.write(&write).unwrap();
+            }
+        }
+        Some(outcome.answer)
+    }
+}
+
+/// A process that runs nodes until all have registered; `None` when its store failed.
+pub(crate) struct Life<'a> {
+    disk: &'a mut Disk,
+    pub(crate) core: Core,
+    pub(crate) at: Moment,
+}
+
+impl<'a> Life<'a> {
+    fn start(disk: &'a mut Disk, number: u8) -> Option<Self> {
+        Self::start_with(disk, number, settings())
+    }
+
+    fn start_with(disk: &'a mut Disk, number: u8, settings: Settings) -> Option<Self> {
+        let at = Moment {
+            now: Now::ZERO,
+            wall_ms: 1_000_000 * u64::from(number),
+        };
+        let id = StartId([number; 16]);
+        let opened = Core::open(disk.stored.clone(), settings, id, at).unwrap();
+        let core = disk.settle(opened)?;
+        Some(Self { disk, core, at })
+    }
+
+    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> Option<T> {
+        self.at.now += Duration::from_millis(10);
+        self.at.wall_ms += 10;
+        let outcome = input(&mut self.core, self.at);
+        self.disk.settle(outcome)
+    }
+
+    /// Lets the runtime do what the plan asks for, until it asks for nothing.
+    pub(crate) fn reconcile(&mut self, machine: &mut Vec<Found>) -> Option<()> {
+        let runtime = Capabilities {
+            starts_nodes: true,
+            makes_genesis_nodes: true,
+        };
+        self.input(|core, at| core.meet_runtime(at, runtime))?;
+        let found = machine.clone();
+        let doubles = self.input(|core, at| core.observe(at, found, true))?;
+        assert_eq!(doubles.unwrap(), []);
+        loop {
+            let plan = self.input(Core::plan)?;
+            if plan.actions.is_empty() {
+                return Some(());
+            }
+            for action in plan.actions {
+                let Some(Command::Spawn(spec)) = self.input(|core, at| core.begin(at, action))?
+                else {
+                    continue;
+                };
+                let instance = Instance {
+                    node: spec.node,
+                    generation: spec.generation,
+                    info: RuntimeInfo::Process { pid: 1 },
+                    token: format!("{}/{}", spec.number, spec.generation),
+                    public_rpc_url: None,
+                    machine: None,
+                };
+                machine.push(Found {
+                    instance: instance.clone(),
+                    origin: Origin::Registry,
+                    ended: None,
+                });
+                self.input(|core, at| core.spawned(at, instance))?;
+            }
+        }
+    }
+
+    fn register(&mut self, i: u8) -> Option<RegisterResponse> {
+        let signed = Signed {
+            key: key(i).public(),
+            counter: self.at.wall_ms,
+        };
+        let token = TokenId::Instance(NodeId::numbered(i.into()));
+        let request = RegisterRequest {
+            node_id: Some(NodeId::numbered(i.into())),
+            is_leader: i == 1,
+            role: Role::Validator,
+            volume_id: VolumeId([i; 16]),
+            incarnation: 1,
+            process: ProcessId([i; 16]),
+            genesis_hash: None,
+            epoch: None,
+            addresses: vec![format!("/dns4/node{i}/tcp/50051")],
+            http_url: format!("http://node{i}:8080"),
+            rpc_url: format!("http://node{i}:8545"),
+            version: String::new(),
+            zone: None,
+            versions: Versions::default(),
+        };
+        let answer = self.input(|core, at| core.register(at, signed, Some(&token), &request))?;
+        Some(answer.unwrap())
+    }
+}
+
+/// Starts everything, forms the genesis and signs a record, as far as the store goes. Returns whether all of it
+/// was done, and the genesis that a node was shown.
+fn live(
+    disk: &mut Disk,
+    number: u8,
+    machine: &mut Vec<Found>,
+) -> (bool, Option<serde_json::Value>) {
+    let mut shown = None;
+    let mut whole = || {
+        let mut life = Life::start(disk, number)?;
+        life.reconcile(machine)?;
+        for i in 1..=NODES {
+            let answer = life.register(i)?;
+            assert_eq!(answer.node_id, NodeId::numbered(i.into()));
+            shown = answer.genesis.or(shown.take());
+        }
+        let chain = life.core.state().membership.chain().unwrap();
+        let mut members = chain.validators.members().to_vec();
+        members.rotate_left(1);
+        life.input(|core, at| core.propose(at, members, SeatChange::Renumbered))
+    };
+    (whole().is_some(), shown)
+}
+
+#[test]
+fn a_process_goes_on_from_every_prefix_of_the_writes() {
+    for left in 0.. {
+        let mut disk = Disk {
+            stored: Stored::default(),
+            left,
+        };
+        let mut machine = Vec::new();
+        let (is_whole, first) = live(&mut disk, 1, &mut machine);
+        disk.left = usize::MAX;
+        let (went_on, second) = live(&mut disk, 2, &mut machine);
+        assert!(went_on);
+        assert!(
+            first.is_none() || first == second,
+            "write {left}: two genesis documents"
+        );
+        assert_eq!(machine.len(), usize::from(NODES), "write {left}: a double");
+        let stored = &disk.stored;
+        assert_eq!((stored.records.len(), stored.nodes.len()), (1, 4));
+        assert!(stored.managed.values().all(|node| node.instance.is_some()));
+        if is_whole {
+            assert!(left > 15, "{left} writes were enough");
+            return;
+        }
+    }
+}
+
+/// Returns the numbers of the nodes that run.
+fn running(machine: &[Found]) -> Vec<u64> {
+    let running = machine.iter().filter(|found| found.ended.is_none());
+    running
+        .filter_map(|found| found.instance.node.number())
+        .collect()
+}
+
+/// A copy of the store beside the living registry, and a site that was stopped as a whole: in both no node runs.
+#[test]
+fn until_validators_call_only_nodes_whose_data_is_there_are_started() {
+    let mut disk = Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    };
+    let mut machine = Vec::new();
+    assert!(live(&mut disk, 1, &mut machine).0);
+
+    let mut copy = Disk {
+        stored: disk.stored.clone(),
+        left: usize::MAX,
+    };
+    let mut elsewhere = Vec::new();
+    let mut life = Life::start(&mut copy, 2).unwrap();
+    life.reconcile(&mut elsewhere).unwrap();
+    // By now all validators on record count as failed.
+    life.at.now += Duration::from_secs(3_600);
+    life.reconcile(&mut elsewhere).unwrap();
+    assert!(elsewhere.is_empty(), "{elsewhere:?}");
+    assert_eq!(copy.stored.managed.len(), usize::from(NODES), "planned");
+
+    // At home, where the data of two nodes is lost.
+    machine.truncate(2);
+    for found in &mut machine {
+        found.ended = Some(Exit::Crash(Crash::Unseen));
+    }
+    let mut life = Life::start(&mut disk, 2).unwrap();
+    life.reconcile(&mut machine).unwrap();
+    assert_eq!(running(&machine), [1, 2]);
+    life.register(1).unwrap();
+    life.reconcile(&mut machine).unwrap();
+    assert_eq!(running(&machine), [1, 2], "one of four may lie");
+    life.register(2).unwrap();
+    life.reconcile(&mut machine).unwrap();
+    assert_eq!(running(&machine), [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_node_that_ends_before_any_validator_called_is_started_again() {
+    let mut disk = Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    };
+    let mut machine = Vec::new();
+    assert!(live(&mut disk, 1, &mut machine).0);
+    let mut life = Life::start(&mut disk, 2).unwrap();
+    life.reconcile(&mut machine).unwrap();
+    let Instance { node, token, .. } = machine[0].instance.clone();
+    let ended = Change::Ended {
+        node: node.clone(),
+        token,
+        exit: Exit::Crash(Crash::Unseen),
+    };
+    life.input(|core, at| core.changed(at, ended)).unwrap();
+    life.at.now += Duration::from_secs(1);
+    let plan = life.input(Core::plan).unwrap();
+    assert_eq!(plan.actions, [], "on a copy, the living registry is sooner");
+    life.at.now += Duration::from_secs(1);
+    let plan = life.input(Core::plan).unwrap();
+    assert_eq!(plan.actions, [Action::Start(node)]);
+}
+
+#[test]
+fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
+    let mut disk = Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    };
+    let mut machine = Vec::new();
+    let mut life = Life::start(&mut disk, 1).unwrap();
+    life.reconcile(&mut machine).unwrap();
+    let found = machine[0].clone();
+    let Instance { node, token, .. } = found.instance.clone();
+    let stop = Action::Stop(node.clone());
+    life.input(|core, at| core.begin(at, stop)).unwrap();
+    let ended = Change::Ended {
+        node: node.clone(),
+        token,
+        exit: Exit::Clean,
+    };
+    for change in [Change::Started(found), ended] {
+        life.input(|core, at| core.changed(at, change)).unwrap();
+    }
+    let managed = &life.core.state().fleet.managed()[&node];
+    assert!(!managed.is_running());
+    assert_eq!(managed.record.stopped, None, "taken for a stop by hand");
+}
+
+#[test]
+fn a_number_has_one_record_and_an_old_ballot_none() {
+    let mut disk = Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    };
+    assert!(live(&mut disk, 1, &mut Vec::new()).0);
+    let signed = Box::new(disk.stored.records.values().next().unwrap().clone());
+    let epoch = StoredEpoch::default();
+    let before = disk.stored.clone();
+    let again = Write::Record {
+        signed: signed.clone(),
+        epoch,
+    };
+    assert_eq!(
+        disk.stored.write(&again),
+        Err(WriteRefusal::WrittenOnce("records"))
+    );
+    let start = before.starts.keys().next().copied().unwrap();
+    let ballot = axolotl_common::recovery::Ballot { start, attempt: 1 };
+    let stale = Write::RecoveryRecord {
+        ballot,
+        signed,
+        epoch,
+    };
+    assert_eq!(
+        disk.stored.write(&stale),
+        Err(WriteRefusal::OldBallot(ballot))
+    );
+    assert_eq!(disk.stored, before, "a refused write changes nothing");
+}
+
+#[test]
+fn nodes_are_killed_on_request_on_development_chains_only() {
+    let development = settings().genesis;
+    let own = serde_json::json!({ "config": chain_config(4_242), "alloc": {} });
+    let own = GenesisTemplate::parse(own.to_string().as_bytes()).unwrap();
+    for (genesis, expected) in [(development, "kill_requested"), (own, "real_chain")] {
+        let mut disk = Disk {
+            stored: Stored::default(),
+            left: usize::MAX,
+        };
+        let settings = Settings {
+            genesis,
+            ..settings()
+        };
+        let mut life = Life::start_with(&mut disk, 1, settings).unwrap();
+        life.reconcile(&mut Vec::new()).unwrap();
+        let kill = |life: &mut Life<'_>, node| {
+            let label = NodeId::numbered(node);
+            match life.input(|core, at| core.kill(at, &label)).unwrap() {
+                Ok((answer, instance)) => {
+                    assert_eq!(instance.node, label);
+                    answer.code
+                }
+                Err(CallError::Refused(refusal)) => refusal.code().to_owned(),
+                Err(error) => panic!("{error}"),
+            }
+        };
+        assert_eq!(kill(&mut life, 2), "still_forming");
+        for i in 1..=NODES {
+            life.register(i).unwrap();
+        }
+        assert_eq!(kill(&mut life, 2), expected);
+        if expected == "kill_requested" {
+            assert_eq!(kill(&mut life, 9), "no_such_node");
+        }
+    }
+}

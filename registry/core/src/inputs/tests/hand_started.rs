@@ -1,0 +1,160 @@
+//! A core with `RUNTIME=none`, whose nodes are on numbered machines and name no zone.
+
+use std::collections::BTreeMap;
+
+use axolotl_common::registry_api::{Directive, RecoveryAnswer};
+use serde_json::{Value, json};
+
+use super::*;
+
+pub(crate) fn label(node: u8) -> NodeId {
+    NodeId::numbered(node.into())
+}
+
+pub(crate) struct Site<'a> {
+    life: Life<'a>,
+    /// The count of starts of each node that runs.
+    pub(crate) running: BTreeMap<u8, u64>,
+    /// The epoch that the nodes report.
+    pub(crate) epoch: u64,
+    /// Fields that replace those in the heartbeats of a node.
+    pub(crate) reports: BTreeMap<u8, Value>,
+}
+
+impl<'a> Site<'a> {
+    /// Starts one node for each entry, on that machine. The first ones form the genesis.
+    pub(crate) fn start(disk: &'a mut Disk, rules: Rules, machines: &[u8]) -> Self {
+        let settings = Settings {
+            rules,
+            ..settings()
+        };
+        Self::start_with(disk, settings, machines)
+    }
+
+    pub(crate) fn start_with(disk: &'a mut Disk, settings: Settings, machines: &[u8]) -> Self {
+        let life = Life::start_with(disk, 1, settings).unwrap();
+        let mut site = Self {
+            life,
+            running: BTreeMap::new(),
+            epoch: 0,
+            reports: BTreeMap::new(),
+        };
+        site.input(|core, at| core.observe(at, Vec::new(), true))
+            .unwrap();
+        for (node, machine) in (1..).zip(machines) {
+            site.register(node, node, *machine, 1).unwrap();
+            site.input(|core, at| core.decide(at, &label(node), Standing::Approved))
+                .unwrap();
+        }
+        for node in 1..=machines.len() as u8 {
+            site.connect(node);
+        }
+        site.pass(20);
+        site
+    }
+
+    pub(crate) fn core(&mut self) -> &mut Core {
+        &mut self.life.core
+    }
+
+    pub(crate) fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> T {
+        self.life.input(input).unwrap()
+    }
+
+    fn signed(&self, node: u8) -> Signed {
+        Signed {
+            key: key(node).public(),
+            counter: self.life.at.wall_ms,
+        }
+    }
+
+    /// Registers a node's key with the join token, asking for the label of `as_node`.
+    pub(crate) fn register(
+        &mut self,
+        node: u8,
+        as_node: u8,
+        machine: u8,
+        incarnation: u64,
+    ) -> Result<RegisterResponse, CallError> {
+        let request = json!({
+            "node_id": label(as_node), "volume_id": VolumeId([node; 16]), "incarnation": incarnation,
+            "process": ProcessId([self.life.at.now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
+            "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": Versions::of_this_program(1),
+        });
+        let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
+        let token = self.core().state().tokens.join_token().cloned();
+        let response =
+            self.input(|core, at| core.register(at, signed, token.as_ref(), &request))?;
+        self.running.insert(node, incarnation);
+        Ok(response)
+    }
+
+    /// Opens a node's control stream, and accepts this registry; returns the directives.
+    pub(crate) fn connect(&mut self, node: u8) -> Vec<Directive> {
+        let signed = self.signed(node);
+        let stream = self
+            .input(|core, at| core.open_control(at, signed, 0))
+            .unwrap();
+        let (orders, _) = self
+            .input(|core, at| core.orders(at, &stream, Sent::default()))
+            .unwrap();
+        let recovery = RecoveryAnswer {
+            met: self.core().start(),
+            ..RecoveryAnswer::default()
+        };
+        let answer = ControlAnswer {
+            node_id: label(node),
+            number: 1,
+            refusal: None,
+            recovery: Some(Box::new(recovery)),
+        };
+        let signed = self.signed(node);
+        self.input(|core, at| core.control_answer(at, signed, answer))
+            .unwrap();
+        orders.into_iter().map(|order| order.directive).collect()
+    }
+
+    /// Lets time pass, with a heartbeat of each running node every five seconds.
+    pub(crate) fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds / 5 {
+            self.life.at.now += Duration::from_secs(5);
+            self.life.at.wall_ms += 5_000;
+            for (node, incarnation) in self.running.clone() {
+                let signed = self.signed(node);
+                let height = self.life.at.wall_ms / 5_000;
+                let mut beat = json!({
+                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": height, "epoch": self.epoch,
+                    "tx_pool_size": 0, "peers": 3, "voting": true,
+                });
+                for (name, value) in self
+                    .reports
+                    .get(&node)
+                    .and_then(Value::as_object)
+                    .into_iter()
+                    .flatten()
+                {
+                    beat[name] = value.clone();
+                }
+                self.input(|core, at| {
+                    core.heartbeat(at, signed, serde_json::from_value(beat).unwrap())
+                })
+                .unwrap();
+            }
+        }
+    }
+
+    pub(crate) fn status(&mut self) -> StatusResponse {
+        self.input(Core::recover);
+        self.input(|core, at| core.status(at, Vec::new(), Vec::new()))
+    }
+
+    pub(crate) fn restart_registry(self) -> Self {
+        let life = Life::start_with(self.life.disk, 2, self.life.core.settings).unwrap();
+        Self {
+            life,
+            running: self.running,
+            epoch: self.epoch,
+            reports: self.reports,
+        }
+    }
+}

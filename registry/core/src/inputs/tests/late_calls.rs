@@ -1,0 +1,191 @@
+//! What a start of the registry does about the runtime calls that its predecessor may still make.
+
+use super::*;
+use crate::{
+    features::history::types::{KeptData, Release},
+    kernel::observe::snapshot,
+    types::{instance::ManagedRecord, reason::Removal},
+};
+
+/// Returns the store and the instances of a running chain.
+fn formed() -> (Disk, Vec<Found>) {
+    let mut disk = Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    };
+    let mut machine = Vec::new();
+    assert!(live(&mut disk, 1, &mut machine).0);
+    (disk, machine)
+}
+
+/// Returns a second start that has listed these instances.
+fn successor<'a>(disk: &'a mut Disk, machine: &[Found]) -> Life<'a> {
+    let mut life = Life::start(disk, 2).unwrap();
+    assert_eq!(list(&mut life, machine), []);
+    life
+}
+
+/// Returns the instances that are to be stopped after a listing.
+fn list(life: &mut Life<'_>, machine: &[Found]) -> Vec<Instance> {
+    let listed = life.input(|core, at| core.observe(at, machine.to_vec(), true));
+    listed.unwrap().unwrap()
+}
+
+fn begin(life: &mut Life<'_>, action: Action) -> Option<Command> {
+    life.input(|core, at| core.begin(at, action)).unwrap()
+}
+
+fn node(number: u64) -> NodeId {
+    NodeId::numbered(number)
+}
+
+fn instance(number: u64, generation: u64) -> Found {
+    Found {
+        instance: Instance {
+            node: node(number),
+            generation,
+            info: RuntimeInfo::Process { pid: 1 },
+            token: format!("{number}/{generation}"),
+            public_rpc_url: None,
+            machine: None,
+        },
+        origin: Origin::Registry,
+        ended: None,
+    }
+}
+
+fn remove(number: u64) -> Action {
+    Action::Remove {
+        label: node(number),
+        why: Removal::Surplus,
+    }
+}
+
+fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
+    KeptData {
+        node: node(5),
+        voted: true,
+        conflict: false,
+        head: axolotl_common::Height(9),
+        oldest: axolotl_common::Height(1),
+        removed_ms: 0,
+        key_destroyed: false,
+        release,
+        archive: false,
+        ordered,
+    }
+}
+
+#[test]
+fn a_node_that_registers_while_it_is_removed_is_no_candidate() {
+    for (removing, candidates) in [(None, 1), (Some(Removal::Surplus), 0)] {
+        let (mut disk, mut machine) = formed();
+        let record = ManagedRecord {
+            removing,
+            ..ManagedRecord::new(5, Origin::Registry)
+        };
+        disk.stored.managed.insert(node(5), record);
+        machine.push(instance(5, 1));
+        let mut life = successor(&mut disk, &machine);
+        life.register(5).unwrap();
+        let observed = snapshot::observe(life.core.state(), life.at.now, None);
+        assert_eq!(observed.candidates.len(), candidates, "{removing:?}");
+    }
+}
+
+#[test]
+fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
+    let (mut disk, machine) = formed();
+    let mut duplicate = disk.stored.nodes[&node(2)].clone();
+    (duplicate.label, duplicate.number) = (node(5), 5);
+    duplicate.public_key = key(5).public();
+    disk.stored.nodes.insert(node(5), duplicate);
+    let mut life = successor(&mut disk, &machine);
+    for number in [1, 2] {
+        assert_eq!(begin(&mut life, remove(number)), None, "node{number}");
+        assert_eq!(life.disk.stored.managed[&node(number)].removing, None);
+    }
+}
+
+#[test]
+fn a_late_stop_is_no_stop_by_hand() {
+    let (mut disk, machine) = formed();
+    let stop = begin(&mut successor(&mut disk, &machine), Action::Stop(node(1)));
+    assert_eq!(stop, Some(Command::Stop(machine[0].instance.clone())));
+    let mut life = Life::start(&mut disk, 3).unwrap();
+    list(&mut life, &machine);
+    // Its container crashes, and is restarted under the same token.
+    list(&mut life, &machine[1..]);
+    list(&mut life, &machine);
+    for (found, is_wanted) in machine.iter().zip([true, false]) {
+        let Instance { node, token, .. } = found.instance.clone();
+        let (label, exit) = (node.clone(), Exit::Clean);
+        let ended = Change::Ended { node, token, exit };
+        life.input(|core, at| core.changed(at, ended)).unwrap();
+        let managed = &life.core.state().fleet.managed()[&label];
+        assert_eq!(managed.is_wanted(), is_wanted, "{label}");
+        assert_eq!(managed.record.stop_ordered, None, "it explains one exit");
+    }
+}
+
+#[test]
+fn an_earlier_generation_is_stopped_and_never_put_on_record() {
+    let (mut disk, mut machine) = formed();
+    let stale = std::mem::replace(&mut machine[0], instance(1, 7));
+    let mut life = successor(&mut disk, &machine);
+    let started = Change::Started(stale.clone());
+    life.input(|core, at| core.changed(at, started)).unwrap();
+    // Also while the instance on record is down.
+    machine[0] = stale.clone();
+    assert_eq!(list(&mut life, &machine), [stale.instance]);
+    let Some(Command::Spawn(spec)) = begin(&mut life, Action::Start(node(1))) else {
+        panic!("node1 is not restarted");
+    };
+    assert_eq!(spec.generation, 8);
+}
+
+#[test]
+fn a_removed_node_that_runs_again_is_removed_again_and_its_data_stays_as_decided() {
+    let (mut disk, mut machine) = formed();
+    let data = kept(Some(KeptStep::DestroyKey), Release::Time);
+    disk.stored.kept.insert(node(5), data.clone());
+    disk.stored.highest_number = 5;
+    machine.push(instance(5, 1));
+    let mut life = successor(&mut disk, &machine);
+    assert!(life.disk.stored.managed[&node(5)].removing.is_some());
+    let expected = Command::Remove {
+        node: node(5),
+        running: Some(instance(5, 1).instance),
+    };
+    assert_eq!(begin(&mut life, remove(5)), Some(expected));
+    life.input(|core, at| core.removed(at, &node(5), true))
+        .unwrap();
+    assert!(!disk.stored.managed.contains_key(&node(5)));
+    assert_eq!(disk.stored.kept[&node(5)], data);
+}
+
+#[test]
+fn an_ordered_erasure_is_finished_by_a_successor_and_withdrawn_only_by_its_author() {
+    let erase = || Action::Erase(node(5));
+    // No node has reported, so nothing is due by itself.
+    let table = [
+        (kept(None, Release::None), false, None),
+        (kept(None, Release::Forced), true, None),
+        (
+            kept(Some(KeptStep::Erase), Release::None),
+            true,
+            Some(KeptStep::Erase),
+        ),
+    ];
+    for (data, is_due, after_failure) in table {
+        let (mut disk, machine) = formed();
+        disk.stored.kept.insert(node(5), data.clone());
+        let mut life = successor(&mut disk, &machine);
+        let ordered = |life: &Life<'_>| life.disk.stored.kept[&node(5)].ordered;
+        assert_eq!(begin(&mut life, erase()).is_some(), is_due, "{data:?}");
+        assert_eq!(ordered(&life), is_due.then_some(KeptStep::Erase));
+        life.input(|core, at| core.data_stays(at, &node(5)))
+            .unwrap();
+        assert_eq!(ordered(&life), after_failure, "{data:?}");
+    }
+}

@@ -1,0 +1,168 @@
+//! Calls about owned seats. No node reports here, so none counts as voting.
+
+use axolotl_common::owners::{Endorsement, Founder, OwnerFault, OwnerName, Revocation};
+use serde_json::json;
+
+use super::*;
+use crate::types::owner_refusal::OwnerRefusal;
+
+fn name(owner: u8) -> OwnerName {
+    format!("org{owner}").parse().unwrap()
+}
+
+fn founders() -> Vec<Founder> {
+    let founder = |owner| Founder {
+        name: name(owner),
+        key: key(100 + owner).public(),
+        validators: vec![key(owner).public()],
+    };
+    (1..=NODES).map(founder).collect()
+}
+
+pub(crate) fn owned_settings() -> Settings {
+    let template = json!({ "config": chain_config(7), "axolotl": { "owners": founders() } });
+    Settings {
+        genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
+        ..settings()
+    }
+}
+
+fn empty_disk() -> Disk {
+    Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    }
+}
+
+fn formed(disk: &mut Disk, settings: Settings) -> Life<'_> {
+    let mut life = Life::start_with(disk, 1, settings).unwrap();
+    life.reconcile(&mut Vec::new()).unwrap();
+    for node in 1..=NODES {
+        life.register(node).unwrap();
+    }
+    life
+}
+
+pub(crate) fn node(number: u8) -> Member {
+    Member {
+        node_id: NodeId::numbered(number.into()),
+        public_key: key(number).public(),
+        volume_id: VolumeId([number; 16]),
+    }
+}
+
+fn refusal<T>(answer: Option<Result<T, CallError>>) -> Option<OwnerRefusal> {
+    match answer.unwrap() {
+        Ok(_) => None,
+        Err(CallError::Refused(Refusal::Owners { why })) => Some(why),
+        Err(other) => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn an_endorsement_is_an_owners_and_lasts_until_that_owner_revokes_it() {
+    let mut disk = empty_disk();
+    let mut life = formed(&mut disk, owned_settings());
+    let chain = life
+        .core
+        .state()
+        .membership
+        .chain()
+        .unwrap()
+        .document
+        .chain();
+    let endorse = |number, signer| {
+        EndorsementRequest::Endorse(Endorsement::new(&chain, &node(number), &key(signer)))
+    };
+    let revoke = |number, signer| {
+        EndorsementRequest::Revoke(Revocation::new(&chain, key(number).public(), &key(signer)))
+    };
+    let forged = Endorsement {
+        owner: key(102).public(),
+        ..Endorsement::new(&chain, &node(5), &key(101))
+    };
+    let taken = Some(OwnerRefusal::Taken { owner: name(2) });
+    let steps = [
+        (endorse(5, 99), Some(OwnerRefusal::UnknownKey)),
+        (
+            EndorsementRequest::Endorse(forged),
+            Some(OwnerRefusal::Signature),
+        ),
+        (endorse(5, 102), None),
+        (endorse(5, 102), None),
+        (endorse(5, 101), taken.clone()),
+        (endorse(2, 101), taken),
+        (revoke(5, 101), None),
+        (endorse(6, 102), None),
+        (revoke(6, 102), None),
+        (endorse(6, 102), Some(OwnerRefusal::Revoked)),
+    ];
+    for (place, (request, expected)) in steps.into_iter().enumerate() {
+        let answer = life.input(|core, at| core.endorse(at, request));
+        assert_eq!(refusal(answer), expected, "step {place}");
+    }
+    let restarted = Life::start_with(&mut disk, 2, owned_settings()).unwrap();
+    let state = restarted.core.state();
+    assert!(state.is_endorsed(&node(5)) && !state.is_endorsed(&node(6)));
+    let wiped = Member {
+        volume_id: VolumeId([9; 16]),
+        ..node(5)
+    };
+    assert!(!state.is_endorsed(&wiped));
+}
+
+#[test]
+fn a_proposal_that_cannot_take_force_is_not_signed() {
+    let mut disk = empty_disk();
+    let mut life = formed(&mut disk, owned_settings());
+    let add = |owner| OwnerChange::Add {
+        name: name(owner),
+        key: key(105).public(),
+        seats: 1,
+    };
+    let table = [
+        (
+            OwnerChange::Init { owners: founders() },
+            OwnerRefusal::Owned,
+        ),
+        (OwnerChange::Withdraw, OwnerRefusal::Unchanged),
+        (
+            OwnerChange::SetSeats {
+                name: name(1),
+                seats: 1,
+            },
+            OwnerRefusal::Unchanged,
+        ),
+        (
+            OwnerChange::Remove { name: name(9) },
+            OwnerRefusal::NoSuchOwner { owner: name(9) },
+        ),
+        (add(1), OwnerFault::Shared { owner: name(1) }.into()),
+        (
+            add(5),
+            OwnerRefusal::Quorum {
+                voting: 0,
+                quorum: 4,
+            },
+        ),
+    ];
+    for (change, expected) in table {
+        let answer = life.input(|core, at| core.change_owners(at, change));
+        assert_eq!(refusal(answer), Some(expected));
+    }
+    assert_eq!(
+        refusal(life.input(|core, at| core.scale(at, 5))),
+        Some(OwnerRefusal::Owned)
+    );
+    assert!(disk.stored.records.is_empty());
+}
+
+#[test]
+fn a_chain_gets_no_owners_while_its_validators_run_an_earlier_release() {
+    let mut disk = empty_disk();
+    let mut life = formed(&mut disk, settings());
+    let answer =
+        life.input(|core, at| core.change_owners(at, OwnerChange::Init { owners: founders() }));
+    let nodes = (1..=NODES).map(|number| node(number).node_id).collect();
+    assert_eq!(refusal(answer), Some(OwnerRefusal::Unsupported { nodes }));
+}

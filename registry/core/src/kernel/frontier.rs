@@ -1,0 +1,159 @@
+//! The registry as a witness of the [frontier](axolotl_common::frontier) (decision 71).
+
+use axolotl_common::{
+    Epoch, Frontier, FrontierProofs, PublicKey,
+    membership::{MAX_RECORD_BYTES, RecordKind},
+    registry_api::{ArchiveEnd, DisownRequest, Heartbeat, UNFIT_CONFLICT, UNFIT_OLD_COPY},
+};
+
+use crate::{
+    Now,
+    kernel::{nodes::Node, state::State, witnesses::archives},
+    mutant,
+    types::{reason::Fence, refusal::Refused},
+};
+
+/// Returns the position below which no recovery may continue.
+pub(crate) fn highest(state: &State) -> Option<Frontier> {
+    let chain = state.membership.chain()?;
+    let archived = state.archives.ahead_of(chain).and_then(|end| end.frontier);
+    archived.or_else(|| Some(Frontier::from(state.certified()?).on(chain.timeline())))
+}
+
+/// Returns the proofs for a node whose next block is governed by `epoch`, besides the [highest certificate](State::certified).
+pub fn proofs_for(state: &State, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
+    let mut proofs = FrontierProofs::default();
+    let Some(chain) = state.membership.chain() else {
+        return proofs;
+    };
+    proofs.certificates.extend(
+        state
+            .archives
+            .unverified(chain, key)
+            .take(FrontierProofs::MAX)
+            .cloned(),
+    );
+    if !chain.has_named(key) {
+        return proofs;
+    }
+    let seated = chain
+        .ended_since(epoch)
+        .filter(|(set, _)| set.contains(key) && !mutant!(EpochEndsWithheld));
+    let mut record_bytes = 0;
+    for (set, successor) in seated.take(FrontierProofs::MAX - proofs.certificates.len()) {
+        proofs
+            .certificates
+            .extend(state.certificates.of(set.epoch()).cloned());
+        if successor.record.kind.stands_alone() && record_bytes < MAX_RECORD_BYTES {
+            record_bytes += successor.size();
+            proofs.records.push(successor.clone());
+        }
+    }
+    proofs
+}
+
+/// Whether a validator that starts in `epoch` must not vote, although it could verify no proof: the archive has a later epoch, or the
+/// chain was restarted without it.
+pub fn holds(state: &State, epoch: Epoch) -> bool {
+    state.membership.chain().is_some_and(|chain| {
+        let mut later = chain
+            .records
+            .range(epoch..)
+            .skip_while(|(number, _)| **number == epoch);
+        state
+            .archives
+            .ahead_of(chain)
+            .is_some_and(|end| archives::has_passed(end, chain, epoch))
+            || later.any(|(_, signed)| signed.record.kind == RecordKind::Restart)
+    })
+}
+
+fn beats(state: &State) -> impl Iterator<Item = (&Node, &Heartbeat)> {
+    state
+        .nodes
+        .all()
+        .values()
+        .filter_map(|node| Some((node, &node.live.beat.as_ref()?.1)))
+}
+
+/// Returns an archive whose epoch no node of this site is known to have reached. The store alone does not decide: one that was restored
+/// from an older backup is behind the archive too, and catches up from the validators.
+pub(crate) fn unreached_archive(state: &State) -> Option<&ArchiveEnd> {
+    let chain = state.membership.chain()?;
+    state.archives.ahead_of(chain).filter(|end| {
+        beats(state)
+            .filter(|(node, _)| {
+                state.is_trusted(&node.record) || end.validators.contains(&node.record.public_key)
+            })
+            .all(|(_, beat)| archives::has_passed(end, chain, beat.epoch))
+    })
+}
+
+/// Returns why the site must not heal: it has forked from its archive, or is an old copy.
+pub(crate) fn fence(state: &State, now: Now) -> Option<Fence> {
+    if let Some(height) = state.archives.fork() {
+        return Some(Fence::Forked {
+            height,
+            platform: state.rules.platform,
+        });
+    }
+    let (chain, archived) = (
+        state.membership.chain()?,
+        unreached_archive(state)?.frontier?,
+    );
+    let heard = beats(state)
+        .filter(|(node, _)| chain.validators.contains(&node.record.public_key))
+        .count();
+    // The first validators to report after a start may be those that lag.
+    let is_certain = heard == chain.validators.len()
+        || (heard > 0 && now >= state.rules.timings.unhealthy_after);
+    is_certain.then(|| Fence::OldCopy {
+        platform: state.rules.platform,
+        epoch: archived.epoch,
+        timeline: archived
+            .timeline
+            .filter(|timeline| *timeline > chain.timeline()),
+    })
+}
+
+/// Whether gateways must leave a node out. One that only lags still serves what it has.
+pub(crate) fn is_quarantined(state: &State, node: &Node) -> bool {
+    let Some((chain, (_, beat))) = state.membership.chain().zip(node.live.beat.as_ref()) else {
+        return false;
+    };
+    // An unfit node of an ended epoch may have signed other blocks before it was exposed, below any height that can be compared.
+    let is_old = beat.unfit.as_ref().is_some_and(|why| {
+        beat.epoch < chain.validators.epoch()
+            || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&why.code.as_str())
+    });
+    is_old
+        || state
+            .certificates
+            .contradiction(&node.record.public_key)
+            .is_some()
+}
+
+/// Handles `POST /backup/disown`. It gives up final blocks, and so takes the approvals of a forced record.
+pub(crate) fn disown(state: &mut State, request: &DisownRequest) -> Result<(), Refused> {
+    let (chain, timeline) = (
+        state.membership.chain().ok_or(Refused::NoChain)?,
+        request.timeline,
+    );
+    let later = unreached_archive(state)
+        .and_then(|end| end.frontier?.timeline)
+        .filter(|later| *later > chain.timeline());
+    if later != Some(timeline) {
+        return Err(Refused::NoLaterTimeline { timeline });
+    }
+    if !chain.authorities().accepts_loss(
+        &chain.document.chain(),
+        &chain.validators,
+        &request.approvals,
+    ) {
+        return Err(Refused::NotApproved {
+            epoch: chain.validators.epoch(),
+        });
+    }
+    state.archives.disown(timeline);
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! Checks changes of forks and parameters against the validators and the head.
+
+use axolotl_common::{
+    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
+    params::{FixedParams, ParamsFault},
+};
+
+use crate::{
+    Now,
+    kernel::{membership::chain::Chain, state::State},
+    types::{plan::SeatChange, refusal::Refusal},
+};
+
+/// Fewest blocks from the head to a height that a record names. A record is in one of the next blocks; a busy chain has
+/// made some more by then.
+const NOTICE_BLOCKS: u64 = 10;
+
+/// Checks that the forks or parameters of the chain may be changed like this.
+pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), Refusal> {
+    let Some(chain) = state.membership.chain() else {
+        return Err(Refusal::StillForming);
+    };
+    let head = state.head(now);
+    match change {
+        SeatChange::Fork { change } => check_forks(state, chain, *change, head),
+        SeatChange::Params { change } => check_params(state, chain, change, head),
+        _ => Ok(()),
+    }
+}
+
+fn check_forks(
+    state: &State,
+    chain: &Chain,
+    change: ForkChange,
+    head: Height,
+) -> Result<(), Refusal> {
+    if let ForkChange::Activate(ForkActivation { fork, height }) = change {
+        let nodes = lacking(state, chain, |versions| versions.fork < fork);
+        if !nodes.is_empty() {
+            return Err(Refusal::ForkUnknown { fork, nodes });
+        }
+        if let Some(earliest) = too_soon(height, head) {
+            return Err(Refusal::ForkTooSoon { height, earliest });
+        }
+    }
+    let of_genesis = Fork::of_genesis(&chain.document);
+    let changed = chain.forks.with(change, head.next(), of_genesis);
+    changed.map_err(|fault| Refusal::ForkRefused { fault })?;
+    Ok(())
+}
+
+fn check_params(
+    state: &State,
+    chain: &Chain,
+    change: &ParamsChange,
+    head: Height,
+) -> Result<(), Refusal> {
+    // A withdrawal may be about a fork, on validators that know no parameter records.
+    let withdraws_fork = *change == ParamsChange::Withdraw
+        && state.params_version(chain) == 0
+        && chain.ownerships().next().is_none();
+    let nodes = lacking(state, chain, |versions| versions.params < change.version());
+    if !nodes.is_empty() && (withdraws_fork || change.request().is_some()) {
+        return Err(Refusal::ParamsUnknown { nodes });
+    }
+    if let Some(request) = change.request() {
+        if let Some(height) = request.height
+            && let Some(earliest) = too_soon(height, head)
+        {
+            return Err(Refusal::ParamsTooSoon { height, earliest });
+        }
+        // A record expires at its height. Validators without charters would then return to the one that it replaces.
+        let replaced = chain
+            .waiting_params()
+            .and_then(|(record, _)| record.expiry_height);
+        if let Some((height, earliest)) = request
+            .height
+            .zip(replaced)
+            .filter(|(height, earliest)| height < earliest)
+            && !lacking(state, chain, |versions| !versions.charter).is_empty()
+        {
+            return Err(Refusal::ParamsTooSoon { height, earliest });
+        }
+        if change.replaces_administrators(&state.params(chain).at(head.next()))
+            && !chain.is_governed()
+        {
+            return Err(Refusal::ParamsRefused {
+                fault: ParamsFault::PermissionsOn,
+            });
+        }
+    }
+    let changed =
+        state
+            .params(chain)
+            .with(change, head.next(), &FixedParams::from(&chain.document));
+    changed.map_err(|fault| Refusal::ParamsRefused { fault })?;
+    Ok(())
+}
+
+/// Returns the validators whose release is too old, or unknown.
+pub(crate) fn lacking(
+    state: &State,
+    chain: &Chain,
+    is_old: impl Fn(&Versions) -> bool,
+) -> Vec<NodeId> {
+    let members = chain.validators.occupants();
+    let lack = members.filter(|member| {
+        let node = state.nodes.by_key(&member.public_key);
+        node.is_none_or(|node| is_old(&node.record.versions))
+    });
+    lack.map(|member| member.node_id.clone()).collect()
+}
+
+/// Returns the earliest height that a record can name, if this one is below it.
+fn too_soon(height: Height, head: Height) -> Option<Height> {
+    Some(Height(head.0 + NOTICE_BLOCKS)).filter(|earliest| height < *earliest)
+}

@@ -1,0 +1,240 @@
+//! The table of permitted actions: which [`Brake`] refuses which [`Operation`].
+//!
+//! The planner asks it before it acts, and readiness before it promises anything, so the two cannot disagree.
+
+use std::fmt;
+
+use axolotl_common::registry_api::Notice;
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantArray, VariantNames};
+
+use super::{desired::Desired, observed::Observed};
+use crate::{
+    Now,
+    types::{plan::Waiting, reason::Fence},
+};
+
+/// Something that the registry does without being asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub enum Operation {
+    /// Start a node whose data the runtime has.
+    Restart,
+    /// Start a node that has no data yet, or none here.
+    Create,
+    /// Add a node for a seat.
+    AddValidator,
+    /// Add a spare.
+    AddSpare,
+    /// Add an observer.
+    AddObserver,
+    /// Replace, add or drop a validator by an epoch record.
+    ChangeValidators,
+    /// Move a seat to an emptier zone.
+    Rebalance,
+    /// Recover a lost quorum.
+    Recover,
+    /// Restart a node with another release.
+    Upgrade,
+    /// Finish a removal that was decided, or delete the data of a removed node.
+    Remove,
+    /// Remove a node without a seat that is stopped or broken.
+    RemoveFailed,
+    /// Remove a healthy node that is not needed.
+    RemoveSurplus,
+}
+
+/// A condition under which some operations are refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Brake {
+    /// The operator stopped everything.
+    ShutDown,
+    /// The runtime does not respond, so no plan is carried out.
+    RuntimeDown {
+        /// The runtime's error.
+        fault: Notice,
+    },
+    /// `AUTHORITY_COMMAND` does not sign.
+    SignerDown {
+        /// Its error.
+        fault: Notice,
+    },
+    /// Others start the nodes.
+    NoRuntime,
+    /// Too few validators have called this process, which may run on a copy of the store.
+    Contact {
+        /// Validators that have called.
+        have: usize,
+        /// Validators that must call.
+        needed: usize,
+    },
+    /// The runtime cannot start a new node.
+    CannotHeal {
+        /// The runtime's reason.
+        fault: Notice,
+    },
+    /// The last nodes that were added never joined.
+    SpawnPause {
+        /// End of the back-off.
+        #[serde(skip)]
+        until: Now,
+    },
+    /// An operator may be stopping or starting nodes one by one, or a partition has just ended.
+    GracePeriod {
+        /// End of the grace period.
+        #[serde(skip)]
+        until: Now,
+    },
+    /// A node that is down may be about to return as a spare.
+    SpareMayReturn {
+        /// End of the grace period.
+        #[serde(skip)]
+        until: Now,
+    },
+    /// A recovery decides about the validators, and may name any candidate.
+    Recovering,
+    /// The epoch in force has not finalised a block, so any volume may still be needed.
+    FirstBlock,
+    /// A zone is reserved, and may go at any moment.
+    Maintenance,
+    /// The store was restored or adopted, or the archive contradicts the site. The fence provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Unconfirmed(Fence),
+    /// This registry must not act at all. The fence provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Fenced(Fence),
+}
+
+impl Brake {
+    /// Returns whether this brake refuses an operation: the table.
+    pub fn refuses(&self, operation: Operation) -> bool {
+        use Operation::*;
+        let adds = matches!(operation, AddValidator | AddSpare | AddObserver);
+        let removes = matches!(operation, Remove | RemoveFailed | RemoveSurplus);
+        let is = |refused: &[Operation]| refused.contains(&operation);
+        match self {
+            Self::ShutDown | Self::Fenced(_) => true,
+            Self::Unconfirmed(_) => operation != Restart,
+            Self::RuntimeDown { .. } => operation != Recover,
+            Self::SignerDown { .. } => is(&[ChangeValidators, Rebalance, Recover]),
+            Self::NoRuntime => adds || removes || is(&[Restart, Create, Upgrade]),
+            Self::Contact { .. } => adds || removes || is(&[Create, Rebalance]),
+            Self::CannotHeal { .. } | Self::SpawnPause { .. } => adds,
+            Self::GracePeriod { .. } => is(&[AddValidator, ChangeValidators, Rebalance, Upgrade]),
+            Self::SpareMayReturn { .. } => is(&[AddSpare, Rebalance, RemoveFailed]),
+            Self::Recovering => is(&[
+                AddSpare,
+                AddObserver,
+                ChangeValidators,
+                Rebalance,
+                Upgrade,
+                RemoveSurplus,
+            ]),
+            Self::Maintenance => is(&[Rebalance, Upgrade]),
+            Self::FirstBlock => removes || operation == AddObserver,
+        }
+    }
+
+    /// Returns when the brake ends, if a timer ends it.
+    pub fn until(&self) -> Option<Now> {
+        match self {
+            Self::SpawnPause { until }
+            | Self::GracePeriod { until }
+            | Self::SpareMayReturn { until } => Some(*until),
+            _ => None,
+        }
+    }
+
+    /// Whether the brake is an ordinary part of healing, and ends without a person.
+    pub fn is_passing(&self) -> bool {
+        matches!(
+            self,
+            Self::Contact { .. }
+                | Self::GracePeriod { .. }
+                | Self::SpareMayReturn { .. }
+                | Self::Recovering
+                | Self::FirstBlock
+                | Self::Maintenance
+        )
+    }
+}
+
+impl fmt::Display for Brake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ShutDown => {
+                f.write_str("the chain was shut down; restart the active registry to resume")
+            }
+            Self::RuntimeDown { fault } => write!(f, "the runtime does not respond: {fault}"),
+            Self::SignerDown { fault } => write!(f, "nothing can be signed: {fault}"),
+            Self::NoRuntime => f.write_str("this registry does not start nodes"),
+            &Self::Contact { have, needed } => Waiting::Contact { have, needed }.fmt(f),
+            Self::CannotHeal { fault } => write!(f, "the runtime cannot start a node: {fault}"),
+            Self::SpawnPause { .. } => Waiting::SpawnPause.fmt(f),
+            Self::GracePeriod { .. } => {
+                f.write_str("nodes have just stopped or returned, and more may follow")
+            }
+            Self::SpareMayReturn { .. } => {
+                f.write_str("a node that is down may still return as a spare")
+            }
+            Self::Recovering => f.write_str("a lost quorum is being recovered"),
+            Self::Maintenance => f.write_str("a zone is under maintenance"),
+            Self::FirstBlock => f.write_str("no block of the current epoch has been reported yet"),
+            Self::Unconfirmed(fence) | Self::Fenced(fence) => fence.fmt(f),
+        }
+    }
+}
+
+/// The brakes that hold at one moment.
+#[derive(Clone, Debug)]
+pub struct Permits(Vec<Brake>);
+
+impl Permits {
+    /// Collects the observed brakes that have not expired, and those that follow from the rest of the state.
+    pub fn of(desired: &Desired, observed: &Observed, now: Now) -> Self {
+        let mut brakes = Vec::from_iter(desired.shutdown.then_some(Brake::ShutDown));
+        brakes.extend((!observed.runs_nodes).then_some(Brake::NoRuntime));
+        let holds = |brake: &&Brake| brake.until().is_none_or(|until| now < until);
+        brakes.extend(observed.brakes.iter().filter(holds).cloned());
+        brakes.extend(observed.recovering.as_ref().map(|_| Brake::Recovering));
+        brakes.extend(observed.cordon.as_ref().map(|_| Brake::Maintenance));
+        let mut permits = Self(brakes);
+        if permits.fence().is_none() && observed.is_isolated(now) {
+            permits.0.push(Brake::Fenced(Fence::CutOff));
+        }
+        permits
+    }
+
+    /// Returns all brakes.
+    pub fn brakes(&self) -> &[Brake] {
+        &self.0
+    }
+
+    /// Returns why the registry must leave the validators alone, if it must.
+    pub fn fence(&self) -> Option<&Fence> {
+        self.0.iter().find_map(|brake| match brake {
+            Brake::Unconfirmed(fence) | Brake::Fenced(fence) => Some(fence),
+            _ => None,
+        })
+    }
+
+    /// Returns why an operation is refused; a lasting reason before a passing one.
+    pub fn refusal(&self, operation: Operation) -> Option<&Brake> {
+        let refusing = self.0.iter().filter(|brake| brake.refuses(operation));
+        refusing.min_by_key(|brake| brake.is_passing())
+    }
+
+    /// Returns why an operation will still be refused once the passing brakes have ended.
+    pub fn lasting_refusal(&self, operation: Operation) -> Option<&Brake> {
+        self.refusal(operation).filter(|brake| !brake.is_passing())
+    }
+
+    /// Whether an operation is permitted now.
+    pub fn allows(&self, operation: Operation) -> bool {
+        self.refusal(operation).is_none()
+    }
+}

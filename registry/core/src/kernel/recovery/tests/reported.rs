@@ -1,0 +1,154 @@
+//! Records that nodes report to a store that lacks them.
+
+use axolotl_common::{
+    Approval, Authorities, Decision, Epoch, Hash, OfflineKeys, SignedRecord,
+    membership::RecordKind, registry_api::RecoveryAnswer,
+};
+
+use super::{
+    steps::lost,
+    take_over::ACCEPT,
+    world::{CHAIN, World, key, public},
+};
+use crate::kernel::recovery::{Epochs, answers::Answers};
+
+/// Runs a recovery to its end, and returns the record.
+fn recover(world: &mut World) -> SignedRecord {
+    let recovered = world.until(200, |world| world.in_force > Epoch(0));
+    assert!(recovered, "{:?}", world.registry.shown());
+    world.records[&world.in_force].clone()
+}
+
+fn report(record: &SignedRecord) -> RecoveryAnswer {
+    RecoveryAnswer {
+        record: Some(Box::new(record.clone())),
+        ..RecoveryAnswer::default()
+    }
+}
+
+#[test]
+fn a_member_of_a_record_that_the_store_lacks_is_heard() {
+    let (mut world, old) = (lost(4, 2), World::new(4));
+    let record = recover(&mut world);
+    let mut answers = Answers::default();
+    let met = world.memory.starts[0];
+    for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
+        answer.met = Some(met);
+        answer.staged.clone_from(&world.nodes[&7].staged);
+        assert_eq!(
+            answers.take(&old.epochs(), public(7), answer, None, old.now),
+            []
+        );
+        let said = answers.of(&public(7)).unwrap();
+        assert_eq!((said.met, said.staged.is_some()), (Some(met), heard));
+    }
+    assert_eq!(answers.learned(&old.epochs()), Some(record));
+}
+
+#[test]
+fn a_record_that_cannot_be_verified_holds_up_a_recovery_only_if_a_validator_reports_it() {
+    let genuine = recover(&mut lost(4, 2)).record;
+    let mut of_later_epoch = genuine.clone();
+    of_later_epoch.succeeds = Hash([3; 32]);
+    for record in [genuine, of_later_epoch] {
+        let unacknowledged = record.sign(&CHAIN, &key(200));
+        for (reporter, recovers) in [(1, false), (7, true)] {
+            let (mut world, old) = (lost(4, 2), World::new(4));
+            let answer = report(&unacknowledged);
+            world
+                .registry
+                .take(&old.epochs(), public(reporter), answer, None, world.now);
+            let recovered = world.until(200, |world| world.in_force > Epoch(0));
+            assert_eq!(recovered, recovers, "{:?}", world.registry.shown());
+            assert_eq!(world.nodes[&2].sealed.is_some(), recovers);
+        }
+    }
+}
+
+#[test]
+fn a_forced_record_needs_the_consent_of_the_offline_keys() {
+    let (mut world, old) = (lost(4, 1), World::new(4));
+    world.tick();
+    assert_eq!(world.recover(&ACCEPT), Ok(()));
+    let mut forced = recover(&mut world);
+    let authorities = Authorities {
+        first: Some(public(200)),
+        offline: Some(OfflineKeys {
+            keys: vec![public(201)],
+            threshold: 1,
+        }),
+    };
+    let epochs = Epochs {
+        authorities: &authorities,
+        ..old.epochs()
+    };
+    assert!(!epochs.proves(&forced));
+    let loss = Decision::DataLoss { epoch: Epoch(0) };
+    forced.approvals = vec![Approval::new(&CHAIN, &loss, &key(201))];
+    assert!(epochs.proves(&forced));
+}
+
+#[test]
+fn a_padded_record_is_not_stored() {
+    let (mut record, old) = (recover(&mut lost(4, 2)), World::new(4));
+    let junk = Approval::new(&CHAIN, &Decision::DataLoss { epoch: Epoch(0) }, &key(9));
+    record.approvals = vec![junk; 50_000];
+    let forged = SignedRecord {
+        signature: junk.signature,
+        ..record.clone()
+    };
+    for (reporter, record, holds_up) in
+        [(9, &record, false), (1, &record, true), (1, &forged, false)]
+    {
+        let (mut answers, reporter) = (Answers::default(), public(reporter));
+        answers.take(&old.epochs(), reporter, report(record), None, old.now);
+        assert_eq!(answers.learned(&old.epochs()), None);
+        assert_eq!(answers.unverified(&reporter, Epoch(0)).is_some(), holds_up);
+    }
+}
+
+#[test]
+fn a_newcomer_of_a_locked_record_counts_as_its_survivor() {
+    let mut world = lost(4, 2);
+    world.lock_on_record(1, &[1, 7, 3, 4]);
+    // Two learners are too few; the planner starts a third for these seats.
+    assert!(!world.until(100, |world| world.in_force > Epoch(0)));
+    assert_eq!(
+        world.registry.locked_members(&world.seen()),
+        [1, 7, 3, 4].map(public)
+    );
+    world.turn(5, true);
+    let record = recover(&mut world).record;
+    assert_eq!(record.kind, RecordKind::Recovery);
+    assert_eq!(record.succeeds, world.carried.unwrap().record_hash());
+}
+
+#[test]
+fn too_few_survivors_of_a_locked_record_are_a_loss_to_accept() {
+    let mut world = lost(4, 2);
+    world.lock_on_record(1, &[1, 99, 3, 4]);
+    world.turn(5, true);
+    assert!(!world.until(100, |world| world.nodes[&1].sealed.is_some()));
+    assert_eq!(world.recover(&ACCEPT), Ok(()));
+    assert_eq!(recover(&mut world).record.kind, RecordKind::Forced);
+}
+
+#[test]
+fn one_survivor_cannot_make_up_a_locked_record() {
+    let mut world = lost(4, 2);
+    world.lock_on_record(1, &[1]);
+    world.carried = None;
+    assert!(!world.until(200, |world| world.epochs().newest() > Epoch(0)));
+    assert!(world.nodes[&1].staged.is_some());
+}
+
+#[test]
+fn the_others_recover_when_the_only_locked_survivor_is_lost_after_its_seal() {
+    let mut world = lost(7, 4);
+    world.lock_on_record(1, &[1, 2, 3, 4, 5, 6, 99]);
+    assert!(world.until(100, |world| world.nodes[&1].sealed.is_some()));
+    world.turn(1, false);
+    world.turn(8, true);
+    let genesis = world.set().record_hash();
+    assert_eq!(recover(&mut world).record.succeeds, genesis);
+}

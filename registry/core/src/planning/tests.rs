@@ -1,0 +1,459 @@
+//! The planner against a small world: nodes that crash, are stopped, fall silent and come back, a runtime
+//! that fails, a chain that finalises records while its quorum votes. Whatever happens, the rules on
+//! the page of `planner` hold, and when nothing fails any more the wanted state comes about.
+
+pub(crate) mod world;
+pub(crate) mod zones;
+
+use axolotl_common::{
+    NodeId, QuorumRule,
+    registry_api::{Notice, RecoveryPhase, UpgradePhase},
+};
+use proptest::prelude::*;
+
+use self::world::{Life, World};
+use super::{Snapshot, decide};
+use crate::{
+    Now,
+    features::upgrades::{turns::Rollout, types::UpgradeStep},
+    kernel::{
+        fleet::STOP_GRACE,
+        planner::{
+            observed::{Condition, NEWS_GRACE, Stage},
+            permits::Brake,
+            *,
+        },
+    },
+    types::{
+        instance::Origin,
+        plan::{Action, Plan, QuorumLack, Recovering, Waiting},
+        reason::{Reason, Removal},
+    },
+};
+
+/// Something that happens.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    Crash(usize),
+    Stop(usize),
+    Silence(usize),
+    Back(usize),
+    Scale(usize),
+    Break,
+    Mend,
+    Deafen,
+    Hear,
+    Wait(u8),
+}
+
+fn events(max: usize) -> impl Strategy<Value = Vec<Event>> {
+    let event = prop_oneof![
+        4 => (0..12usize).prop_map(Event::Crash),
+        3 => (0..12usize).prop_map(Event::Stop),
+        2 => (0..12usize).prop_map(Event::Silence),
+        3 => (0..12usize).prop_map(Event::Back),
+        2 => (1..=max).prop_map(Event::Scale),
+        1 => Just(Event::Break),
+        2 => Just(Event::Mend),
+        1 => Just(Event::Deafen),
+        2 => Just(Event::Hear),
+        8 => (1..120u8).prop_map(Event::Wait),
+    ];
+    prop::collection::vec(event, 1..40)
+}
+
+pub(crate) fn happen(world: &mut World, event: &Event) -> Result<(), TestCaseError> {
+    let now = world.now;
+    let numbers: Vec<u64> = world.nodes.keys().copied().collect();
+    let pick = |place: &usize| numbers.get(place % numbers.len().max(1)).copied();
+    let node = match event {
+        Event::Crash(place) | Event::Stop(place) | Event::Silence(place) | Event::Back(place) => {
+            pick(place).and_then(|number| world.nodes.get_mut(&number))
+        }
+        _ => None,
+    };
+    match (event, node) {
+        (Event::Crash(_), Some(node)) if matches!(node.life, Life::Running { .. }) => {
+            node.life = Life::Crashed { at: now };
+            node.crashes += 1;
+            world.failures += 1;
+        }
+        (Event::Stop(_), Some(node)) if matches!(node.life, Life::Running { .. }) => {
+            node.life = Life::Stopped { at: now };
+            world.last_stop = Some(now);
+            world.failures += 1;
+        }
+        (Event::Silence(_), Some(node)) if matches!(node.life, Life::Running { .. }) => {
+            node.life = Life::Silent { at: now };
+            world.failures += 1;
+        }
+        (Event::Back(_), Some(node)) if !matches!(node.life, Life::Running { .. }) => {
+            node.life = Life::Running { since: now };
+        }
+        (Event::Scale(target), _) => world.target = *target,
+        (Event::Break, _) => world.broken = true,
+        (Event::Mend, _) => world.broken = false,
+        (Event::Deafen, _) => world.deaf = true,
+        (Event::Hear, _) => world.deaf = false,
+        (Event::Wait(steps), _) => {
+            for _ in 0..*steps {
+                world.pass()?;
+                world.elapse();
+            }
+        }
+        _ => {}
+    }
+    world.pass()
+}
+
+/// What fell silent speaks, and an operator starts what the quorum lacks.
+fn operate(world: &mut World) {
+    let set = world.set.clone();
+    for (number, node) in &mut world.nodes {
+        let lacking = set.contains(number) && matches!(node.life, Life::Stopped { .. });
+        if matches!(node.life, Life::Silent { .. }) || lacking {
+            node.life = Life::Running { since: world.now };
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+
+    #[test]
+    fn whatever_happens_the_rules_hold_and_it_heals(
+        n in 1..=7u64,
+        given in any::<bool>(),
+        spares in prop_oneof![Just(0), 1..=2usize],
+        history in events(10),
+    ) {
+        let mut world = World::new(n, 10, given);
+        world.rules.spare_nodes = spares;
+        for event in &history {
+            happen(&mut world, event)?;
+        }
+        // All faults end.
+        (world.broken, world.deaf) = (false, false);
+        for node in world.nodes.values_mut() {
+            node.crashes = 0;
+        }
+        operate(&mut world);
+        // Members that are gone for good are replaced while a quorum lives; beyond that it takes recovery.
+        let set = world.set.clone();
+        let present = set.iter().filter(|number| world.nodes.contains_key(number)).count();
+        prop_assume!(present >= QuorumRule::Byzantine.quorum(set.len()));
+        let mut quiet = 0;
+        for _ in 0..2_000 {
+            world.pass()?;
+            world.elapse();
+            // A record in flight may have named one that was stopped meanwhile.
+            operate(&mut world);
+            quiet = if world.is_whole() { quiet + 1 } else { 0 };
+            if quiet > 100 {
+                break;
+            }
+        }
+        prop_assert!(world.is_whole(), "after {history:?}: set {:?}, target {}, {:?}, {:?}",
+            world.set, world.target, world.nodes, world.plan());
+        let own = world.nodes.iter().filter(|(number, node)| {
+            node.origin == Origin::Registry && !world.set.contains(number)
+        });
+        // Standbys that others run are spares, too.
+        let (own, all) = (own.count(), world.observe().kernel.candidates.len());
+        let missing = spares.saturating_sub(all - own);
+        prop_assert_eq!(own, missing, "without a seat: {:?}, set {:?}", world.nodes, world.set);
+    }
+
+    #[test]
+    fn one_failure_is_given_one_replacement(n in 4..=9u64, victim in 0..9usize, how in 0..3u8) {
+        let mut world = World::new(n, 10, true);
+        let event = match how {
+            0 => Event::Stop(victim % n as usize),
+            1 => Event::Silence(victim % n as usize),
+            // Three crashes: the first two are only started again.
+            _ => Event::Crash(victim % n as usize),
+        };
+        for _ in 0..if how == 2 { 3 } else { 1 } {
+            happen(&mut world, &event)?;
+            happen(&mut world, &Event::Wait(8))?;
+        }
+        happen(&mut world, &Event::Wait(200))?;
+        prop_assert_eq!(world.spawned, 1, "{:?}", world.nodes);
+        prop_assert!(world.is_whole(), "{:?}", world.nodes);
+        prop_assert!(world.set.contains(&(n + 1)));
+    }
+}
+
+#[test]
+fn everything_stopped_spawns_nothing() {
+    let mut world = World::new(4, 10, true);
+    for place in 0..4 {
+        happen(&mut world, &Event::Stop(place)).unwrap();
+        happen(&mut world, &Event::Wait(4)).unwrap();
+    }
+    happen(&mut world, &Event::Wait(200)).unwrap();
+    assert_eq!(world.spawned, 0, "{:?}", world.nodes);
+}
+
+#[test]
+fn a_standby_that_is_there_is_used_before_another_is_spawned() {
+    let mut world = World::new(4, 10, true);
+    happen(&mut world, &Event::Stop(1)).unwrap();
+    happen(&mut world, &Event::Wait(40)).unwrap();
+    assert_eq!((world.spawned, world.set.contains(&5)), (1, true));
+    // node2 comes back and waits.
+    happen(&mut world, &Event::Back(1)).unwrap();
+    happen(&mut world, &Event::Wait(200)).unwrap();
+    assert!(world.nodes.contains_key(&2), "it is the compose file's");
+    happen(&mut world, &Event::Stop(2)).unwrap();
+    happen(&mut world, &Event::Wait(40)).unwrap();
+    assert_eq!(
+        (world.spawned, world.set.contains(&2)),
+        (1, true),
+        "{:?}",
+        world.set
+    );
+}
+
+/// The validator may crash again, and then another node would be added in place of the one that was removed.
+#[test]
+fn a_node_to_spare_stays_while_a_validator_is_started_again() {
+    let mut world = World::new(5, 10, false);
+    world.set.pop();
+    world.target = 4;
+    world.broken = true;
+    happen(&mut world, &Event::Crash(1)).unwrap();
+    happen(&mut world, &Event::Wait(100)).unwrap();
+    assert!(world.nodes.contains_key(&5), "{:?}", world.nodes);
+    world.broken = false;
+    happen(&mut world, &Event::Wait(100)).unwrap();
+    assert!(world.is_whole(), "{:?}", world.nodes);
+    assert!(!world.nodes.contains_key(&5), "nobody needs it any more");
+}
+
+#[test]
+fn a_lost_quorum_signs_nothing_and_readies_replacements() {
+    let mut world = World::new(4, 10, true);
+    happen(&mut world, &Event::Stop(1)).unwrap();
+    happen(&mut world, &Event::Stop(2)).unwrap();
+    happen(&mut world, &Event::Wait(100)).unwrap();
+    assert_eq!((world.spawned, world.pending.is_none()), (2, true));
+    let planned = world.plan();
+    let lacks_quorum = |waiting: &Waiting| match waiting {
+        Waiting::Quorum { lack, .. } => matches!(
+            lack,
+            QuorumLack::Next { .. }
+                | QuorumLack::Present {
+                    voting: 2,
+                    n: 4,
+                    quorum: 3
+                }
+        ),
+        _ => false,
+    };
+    assert!(planned.waiting.iter().any(lacks_quorum), "{planned:?}");
+    // One of them comes back: the quorum of the old epoch gives its seat away.
+    happen(&mut world, &Event::Back(1)).unwrap();
+    happen(&mut world, &Event::Wait(100)).unwrap();
+    assert!(world.is_whole(), "{:?}", world.set);
+}
+
+#[test]
+fn no_change_is_signed_on_old_news() {
+    let mut world = World::new(4, 10, true);
+    happen(&mut world, &Event::Stop(3)).unwrap();
+    while !matches!(world.observe().kernel.candidates.first(), Some(one) if one.stage == Stage::Ready)
+    {
+        world.pass().unwrap();
+        world.elapse();
+    }
+    let proposes = |plan: &Plan| {
+        let of_change = |action: &Action| matches!(action, Action::Propose { .. });
+        plan.actions.iter().any(of_change)
+    };
+    // node3 may be silent as well: it is not known yet.
+    let (desired, mut observed) = (world.desired(), world.observe());
+    let planned = decide(&desired, &observed, world.now);
+    assert!(proposes(&planned), "{planned:?}");
+    observed.kernel.seats[2].lately = false;
+    let planned = decide(&desired, &observed, world.now);
+    assert!(!proposes(&planned), "{planned:?}");
+    let present = QuorumLack::Present {
+        voting: 2,
+        n: 4,
+        quorum: 3,
+    };
+    let waits = |w: &Waiting| matches!(w, Waiting::Quorum { lack, .. } if *lack == present);
+    assert!(planned.waiting.iter().any(waits), "{planned:?}");
+    assert_eq!(planned.next, Some(world.now + NEWS_GRACE));
+}
+
+/// It may vote with the next block.
+#[test]
+fn an_upgrade_stops_no_chain_by_a_validator_that_is_a_block_behind() {
+    for (n, catches_up, restarts) in [(2, false, true), (2, true, false), (4, true, true)] {
+        let world = World::new(n, 10, true);
+        let mut observed = world.observe();
+        let seat = observed.kernel.seats.last_mut().unwrap();
+        seat.catches_up = catches_up;
+        seat.condition = Condition::Waiting {
+            why: Reason::Syncing,
+            until: None,
+        };
+        observed.rollout = Some(Rollout {
+            to_revive: Vec::new(),
+            awaits_blocks: false,
+            relapse: None,
+            phase: UpgradePhase::Upgrading,
+            allow_stop: false,
+            turn: None,
+            others: vec![NodeId::numbered(n)],
+        });
+        let plan = decide(&world.desired(), &observed, world.now);
+        let step = Action::Upgrade(UpgradeStep::Restart(NodeId::numbered(n)));
+        assert_eq!(plan.actions.contains(&step), restarts, "{n}: {plan:?}");
+    }
+}
+
+#[test]
+fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
+    let world = World::new(4, 10, true);
+    let mut observed = world.observe();
+    let place = observed.kernel.places.first_mut().unwrap();
+    (place.origin, place.member) = (Origin::Registry, false);
+    place.useless = Some(Removal::Silent);
+    for keeps_volumes in [true, false] {
+        observed.kernel.brakes = Vec::from_iter(keeps_volumes.then_some(Brake::FirstBlock));
+        let plan = decide(&world.desired(), &observed, world.now);
+        let removes = |action: &Action| matches!(action, Action::Remove { .. });
+        assert_eq!(plan.actions.iter().any(removes), !keeps_volumes, "{plan:?}");
+        assert!(!keeps_volumes || plan.next.is_some(), "it is looked again");
+    }
+}
+
+/// The new validators are as many as the old ones, and the draft may name any node that has caught up.
+#[test]
+fn a_recovery_has_its_replacements_although_fewer_validators_are_wanted() {
+    let mut world = World::new(3, 10, true);
+    world.target = 2;
+    happen(&mut world, &Event::Stop(1)).unwrap();
+    world.now += 2 * STOP_GRACE;
+    let recovering = Some(Recovering {
+        phase: RecoveryPhase::Surveying,
+        summary: Notice::default(),
+        locked: Vec::new(),
+    });
+    let spawns = |observed: &Snapshot| {
+        let plan = decide(&world.desired(), observed, world.now);
+        let spawns = plan.actions.iter();
+        spawns
+            .filter(|action| matches!(action, Action::Spawn { .. }))
+            .count()
+    };
+    let mut observed = world.observe();
+    assert_eq!(spawns(&observed), 0);
+    observed.kernel.recovering = recovering.clone();
+    assert_eq!(spawns(&observed), 1);
+
+    let mut world = World::new(4, 10, false);
+    world.set.pop();
+    world.target = 3;
+    if let Some(node) = world.nodes.get_mut(&4) {
+        node.surplus = Some(Now::ZERO);
+    }
+    for (recovering, removed) in [(None, true), (recovering, false)] {
+        let mut observed = world.observe();
+        observed.kernel.recovering = recovering;
+        let plan = decide(&world.desired(), &observed, world.now);
+        let removes = |action: &Action| matches!(action, Action::Remove { .. });
+        assert_eq!(plan.actions.iter().any(removes), removed, "{plan:?}");
+    }
+}
+
+#[test]
+fn scaling_goes_one_by_one_and_keeps_the_leader() {
+    let mut world = World::new(4, 10, true);
+    for target in [5, 7, 4] {
+        happen(&mut world, &Event::Scale(target)).unwrap();
+        happen(&mut world, &Event::Wait(240)).unwrap();
+        happen(&mut world, &Event::Wait(240)).unwrap();
+        assert!(world.is_whole(), "{target}: {:?}", world.set);
+        assert!(world.set.contains(&1), "{:?}", world.set);
+    }
+    assert_eq!((world.raised, world.spawned), (3, 3));
+    assert_eq!(
+        world.nodes.keys().copied().collect::<Vec<_>>(),
+        [1, 2, 3, 4]
+    );
+}
+
+#[test]
+fn a_raise_waits_until_nobody_is_failed() {
+    let mut world = World::new(4, 10, true);
+    world.broken = true;
+    happen(&mut world, &Event::Stop(1)).unwrap();
+    happen(&mut world, &Event::Scale(6)).unwrap();
+    happen(&mut world, &Event::Wait(40)).unwrap();
+    let planned = world.plan();
+    let raise = Waiting::Raise { have: 4, wanted: 6 };
+    assert!(planned.waiting.contains(&raise), "{planned:?}");
+    assert_eq!((world.set.len(), world.spawned), (4, 1));
+    world.broken = false;
+    happen(&mut world, &Event::Wait(120)).unwrap();
+    assert!(world.is_whole(), "{:?}", world.set);
+}
+
+#[test]
+fn leaving_is_refused_with_the_numbers() {
+    let world = World::new(4, 10, true);
+    let mut observed = world.observe();
+    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
+    observed.kernel.runs_nodes = false;
+    observed.kernel.rules.min_nodes = 4;
+    let lack = QuorumLack::Floor { left: 3, min: 4 };
+    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Err(lack));
+    observed.kernel.rules.min_nodes = 2;
+    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
+    for seat in &mut observed.kernel.seats[2..] {
+        seat.condition = Condition::Waiting {
+            why: Reason::Unheard,
+            until: None,
+        };
+    }
+    let lack = QuorumLack::Voting {
+        voting: 2,
+        n: 4,
+        quorum: 3,
+    };
+    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Err(lack));
+}
+
+#[test]
+fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
+    let mut world = World::new(4, 10, true);
+    for lost in [3, 4] {
+        happen(&mut world, &Event::Stop(lost)).unwrap();
+    }
+    world.now += 2 * STOP_GRACE;
+    let mut observed = world.observe();
+    let [a, b, c, d] = [0, 1, 2, 3].map(|seat| observed.kernel.seats[seat].member.public_key);
+    let new = axolotl_common::PublicKey([77; 32]);
+    for (what, locked, expected) in [
+        ("no record", vec![], 2),
+        ("it replaces a lost validator", vec![a, b, c, new], 2),
+        ("it replaces a survivor", vec![a, new, c, d], 3),
+        ("it adds a seat", vec![a, b, c, d, new], 3),
+    ] {
+        observed.kernel.recovering = Some(Recovering {
+            phase: RecoveryPhase::Surveying,
+            summary: Notice::default(),
+            locked,
+        });
+        let plan = decide(&world.desired(), &observed, world.now);
+        let spawns = plan
+            .actions
+            .iter()
+            .filter(|action| matches!(action, Action::Spawn { .. }));
+        assert_eq!(spawns.count(), expected, "{what}: {plan:?}");
+    }
+}

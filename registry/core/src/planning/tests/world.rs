@@ -1,0 +1,512 @@
+//! A small world around the planner: nodes, a runtime, a chain that finalises records while its quorum
+//! votes; and the rules, judged on every plan.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+    time::Duration,
+};
+
+use axolotl_common::{Epoch, KeyPair, Member, NodeId, PublicKey, VolumeId, Zone};
+
+use super::*;
+use crate::{
+    Now,
+    features::scaling::{observers::ObserverFleet, spares::SpareLimits},
+    kernel::planner::{
+        desired::{Desired, Wish},
+        observed::{Candidate, Condition, Observed, PendingChange, Place, Seat, Stage},
+        permits::Brake,
+        placement, surplus,
+    },
+    planning::{Snapshot, decide},
+    types::{
+        instance::Origin,
+        plan::{Action, Plan},
+        reason::{Removal, Stop},
+        rules::Rules,
+    },
+};
+
+pub(crate) const STEP: Duration = Duration::from_millis(250);
+/// From its start until a node has caught up.
+pub(crate) const JOIN: Duration = Duration::from_millis(1_000);
+
+pub(crate) fn rules(max: usize) -> Rules {
+    Rules {
+        max_nodes: max,
+        ..Rules::for_validators(4)
+    }
+}
+
+pub(crate) fn member(number: u64) -> Member {
+    static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| (0..256).map(make_member).collect());
+    let known = usize::try_from(number)
+        .ok()
+        .and_then(|place| MEMBERS.get(place));
+    known.cloned().unwrap_or_else(|| make_member(number))
+}
+
+pub(crate) fn make_member(number: u64) -> Member {
+    let mut seed = [0; 32];
+    seed[..8].copy_from_slice(&number.to_le_bytes());
+    Member {
+        node_id: NodeId::numbered(number),
+        public_key: KeyPair::from_seed(&seed).public(),
+        volume_id: VolumeId([number as u8; 16]),
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Life {
+    Running {
+        since: Now,
+    },
+    Crashed {
+        at: Now,
+    },
+    Stopped {
+        at: Now,
+    },
+    /// Runs, and says nothing.
+    Silent {
+        at: Now,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) life: Life,
+    pub(crate) origin: Origin,
+    pub(crate) crashes: usize,
+    pub(crate) surplus: Option<Now>,
+    pub(crate) zone: Option<Zone>,
+}
+
+pub(crate) struct World {
+    pub(crate) now: Now,
+    pub(crate) rules: Rules,
+    pub(crate) target: usize,
+    pub(crate) nodes: BTreeMap<u64, Node>,
+    pub(crate) set: Vec<u64>,
+    pub(crate) pending: Option<Vec<u64>>,
+    pub(crate) highest: u64,
+    pub(crate) last_stop: Option<Now>,
+    /// The runtime starts nothing.
+    pub(crate) broken: bool,
+    /// Nothing reaches the registry.
+    pub(crate) deaf: bool,
+    pub(crate) spawned: usize,
+    pub(crate) failures: usize,
+    pub(crate) raised: usize,
+    /// A zone that has no power.
+    pub(crate) dark: Option<Zone>,
+}
+
+impl World {
+    pub(crate) fn new(n: u64, max: usize, given: bool) -> Self {
+        let origin = if given {
+            Origin::Given
+        } else {
+            Origin::Registry
+        };
+        let node = |number| {
+            let life = Life::Running { since: Now::ZERO };
+            let node = Node {
+                life,
+                origin,
+                crashes: 0,
+                surplus: None,
+                zone: None,
+            };
+            (number, node)
+        };
+        Self {
+            now: Now::from_secs(60),
+            rules: rules(max),
+            target: n as usize,
+            nodes: (1..=n).map(node).collect(),
+            set: (1..=n).collect(),
+            pending: None,
+            highest: n,
+            last_stop: None,
+            broken: false,
+            deaf: false,
+            spawned: 0,
+            failures: 0,
+            raised: 0,
+            dark: None,
+        }
+    }
+
+    /// The same, its nodes spread over zones by their numbers.
+    pub(crate) fn in_zones(n: u64, max: usize, zones: &[Zone]) -> Self {
+        let mut world = Self::new(n, max, false);
+        world.rules.zones = zones.iter().cloned().collect();
+        for (node, zone) in world.nodes.values_mut().zip(zones.iter().cycle()) {
+            node.zone = Some(zone.clone());
+        }
+        world
+    }
+
+    /// All nodes of a zone fall silent, and none can be started there.
+    pub(crate) fn lose(&mut self, zone: &Zone) {
+        let at = self.now;
+        let there = |node: &&mut Node| node.zone.as_ref() == Some(zone);
+        for node in self.nodes.values_mut().filter(there) {
+            node.life = Life::Silent { at };
+        }
+        self.dark = Some(zone.clone());
+    }
+
+    /// Returns the zone in which the runtime starts the next node.
+    fn place(&self) -> Option<Zone> {
+        let observed = self.observe();
+        let coming = observed.kernel.candidates.iter();
+        let coming: Vec<Option<Zone>> = coming.map(|one| one.zone.clone()).collect();
+        let order = placement::order(&observed.kernel, self.target, &coming, &self.rules.zones);
+        order
+            .into_iter()
+            .find(|zone| self.dark.as_ref() != Some(zone))
+    }
+
+    pub(crate) fn quorum(&self) -> usize {
+        QuorumRule::Byzantine.quorum(self.set.len())
+    }
+
+    pub(crate) fn speaks(&self, number: u64) -> bool {
+        let node = self.nodes.get(&number);
+        node.is_some_and(|node| matches!(node.life, Life::Running { .. }))
+    }
+
+    pub(crate) fn votes(&self, number: u64) -> bool {
+        self.nodes.get(&number).is_some_and(|node| {
+            matches!(node.life, Life::Running { since } if self.now.saturating_sub(since) >= JOIN
+                || since == Now::ZERO)
+        })
+    }
+
+    pub(crate) fn condition(&self, number: u64) -> Condition {
+        let failed = |why, since| Condition::Failed {
+            why,
+            since,
+            votes: false,
+        };
+        let Some(node) = self.nodes.get(&number) else {
+            return failed(Reason::Stopped { how: Stop::Removed }, Now::ZERO);
+        };
+        match node.life {
+            _ if node.crashes >= 3 => Condition::Failed {
+                why: Reason::CrashLoop,
+                since: Now::ZERO,
+                votes: self.votes(number),
+            },
+            Life::Running { .. } if self.votes(number) => Condition::Live,
+            Life::Running { .. } | Life::Crashed { .. } => Condition::Waiting {
+                why: Reason::NotVotingYet,
+                until: None,
+            },
+            Life::Stopped { at } => failed(Reason::Stopped { how: Stop::ByHand }, at),
+            Life::Silent { at }
+                if self.now.saturating_sub(at) >= self.rules.timings.unhealthy_after =>
+            {
+                failed(Reason::Unheard, Now::ZERO)
+            }
+            Life::Silent { .. } => Condition::Live,
+        }
+    }
+
+    pub(crate) fn in_a_set(&self, number: u64) -> bool {
+        let pending = self.pending.iter().flatten();
+        self.set.iter().chain(pending).any(|seat| *seat == number)
+    }
+
+    pub(crate) fn desired(&self) -> Desired {
+        let wish = |node: &Node| match node.life {
+            Life::Stopped { .. } => Wish::Stopped(Stop::ByHand),
+            _ => Wish::Run,
+        };
+        let nodes = self.nodes.iter();
+        Desired {
+            validators: self.target,
+            shutdown: false,
+            nodes: nodes
+                .map(|(number, node)| (NodeId::numbered(*number), wish(node)))
+                .collect(),
+        }
+    }
+
+    /// What is planned about the world as it is.
+    pub(crate) fn plan(&self) -> Plan {
+        decide(&self.desired(), &self.observe(), self.now)
+    }
+
+    pub(crate) fn observe(&self) -> Snapshot {
+        let runs = |node: &Node| matches!(node.life, Life::Running { .. } | Life::Silent { .. });
+        let zone = |number: &u64| self.nodes.get(number).and_then(|node| node.zone.clone());
+        let seats = self.set.iter().map(|number| Seat {
+            zone: zone(number),
+            member: member(*number),
+            number: *number,
+            condition: self.condition(*number),
+            leads: self.set.first() == Some(number),
+            heard: (!self.deaf && self.speaks(*number)).then_some(self.now),
+            lately: !self.deaf && self.speaks(*number),
+            catches_up: false,
+            silence: None,
+            running: Some(self.nodes.get(number).is_some_and(runs)),
+            instance: Some(NodeId::numbered(*number)),
+        });
+        let seats: Vec<Seat> = seats.collect();
+        let mut candidates: Vec<Candidate> = self
+            .nodes
+            .iter()
+            .filter(|(number, node)| {
+                !self.set.contains(number)
+                    && !matches!(node.life, Life::Stopped { .. } | Life::Silent { .. })
+            })
+            .map(|(number, node)| Candidate {
+                zone: node.zone.clone(),
+                label: NodeId::numbered(*number),
+                number: *number,
+                member: Some(member(*number)),
+                stage: if self.votes(*number) {
+                    Stage::Ready
+                } else {
+                    Stage::Coming(Reason::Syncing)
+                },
+                instance: Some((NodeId::numbered(*number), node.origin)),
+                surplus_since: node.surplus,
+            })
+            .collect();
+        let rule = QuorumRule::Byzantine;
+        placement::sort(&mut candidates, &seats, rule, self.target);
+        let places = self.nodes.iter().map(|(number, node)| Place {
+            hung_since: None,
+            label: NodeId::numbered(*number),
+            number: *number,
+            origin: node.origin,
+            running: runs(node),
+            leads: false,
+            member: self.in_a_set(*number),
+            absent: false,
+            has_data: true,
+            useless: (!self.in_a_set(*number) && matches!(node.life, Life::Silent { .. }))
+                .then_some(Removal::Silent)
+                .filter(|_| node.origin == Origin::Registry),
+            loops: node.crashes >= 3,
+            not_before: None,
+        });
+        let kernel = Observed {
+            owners: None,
+            unapproved: Vec::new(),
+            rules: self.rules.clone(),
+            runs_nodes: true,
+            brakes: Vec::from_iter(self.last_stop.map(|at| Brake::GracePeriod {
+                until: at + STOP_GRACE,
+            })),
+            forming: None,
+            quorum: rule,
+            seats,
+            pending: self.pending.as_ref().map(|_| PendingChange {
+                epoch: Epoch(1),
+                members: Vec::new(),
+                replaceable_at: Now::MAX,
+            }),
+            follow_up: None,
+            cordon: None,
+            restarting: None,
+            archives: BTreeSet::new(),
+            recovering: None,
+            candidates,
+            places: places.collect(),
+            dismissed: Vec::new(),
+            serving: Vec::new(),
+            living: self
+                .nodes
+                .values()
+                .filter(|node| !matches!(node.life, Life::Stopped { .. }))
+                .count(),
+            silent: None,
+        };
+        Snapshot {
+            kernel,
+            kept: Vec::new(),
+            observers: ObserverFleet::default(),
+            spares: SpareLimits::default(),
+            rollout: None,
+        }
+    }
+
+    /// One pass of the registry, and what the rules say about it.
+    pub(crate) fn pass(&mut self) -> Result<(), TestCaseError> {
+        let unneeded = surplus(&self.desired(), &self.observe().kernel);
+        let now = self.now;
+        for (number, node) in &mut self.nodes {
+            if unneeded.contains(&NodeId::numbered(*number)) {
+                node.surplus.get_or_insert(now);
+            } else {
+                node.surplus = None;
+            }
+        }
+        let observed = self.observe();
+        let planned = self.plan();
+        self.judge(&observed, &planned)?;
+        for action in planned.actions {
+            self.act(action)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn judge(&self, observed: &Snapshot, planned: &Plan) -> Result<(), TestCaseError> {
+        let spawns = planned
+            .actions
+            .iter()
+            .filter(|a| matches!(a, Action::Spawn { .. }))
+            .count();
+        let failed = observed
+            .kernel
+            .seats
+            .iter()
+            .filter(|seat| matches!(seat.condition, Condition::Failed { .. }))
+            .count();
+        let deaf = self.deaf && observed.kernel.is_isolated(self.now);
+        prop_assert!(
+            !deaf || planned.actions.is_empty(),
+            "cut off, and does {planned:?}"
+        );
+        if spawns > 0 {
+            let spares = if failed == 0 {
+                self.rules.spare_nodes
+            } else {
+                0
+            };
+            let needed = failed.max(self.target.saturating_sub(self.set.len())) + spares;
+            prop_assert!(
+                observed.kernel.candidates.len() + spawns <= needed,
+                "{spawns} more beside {:?} for {failed} failures",
+                observed.kernel.candidates
+            );
+            prop_assert!(
+                observed.kernel.living + spawns
+                    <= self.rules.max_nodes + self.rules.spare_nodes + 1,
+                "above MAX_NODES"
+            );
+        }
+        let proposals = planned.actions.iter().filter_map(|action| match action {
+            Action::Propose { members, .. } => Some(members),
+            _ => None,
+        });
+        for members in proposals {
+            prop_assert!(self.pending.is_none(), "a second change in flight");
+            prop_assert!(
+                observed.kernel.voting_lately() >= self.quorum(),
+                "nobody can finalise it"
+            );
+            let lives = |key: &PublicKey| {
+                let seats = &mut observed.kernel.seats.iter();
+                let seat = seats.find(|seat| seat.member.public_key == *key);
+                seat.is_none_or(|seat| seat.condition.votes())
+            };
+            let living = members
+                .iter()
+                .filter(|member| lives(&member.public_key))
+                .count();
+            let quorum = QuorumRule::Byzantine.quorum(members.len());
+            prop_assert!(
+                living >= quorum,
+                "{living} living of {} members",
+                members.len()
+            );
+            prop_assert!(members.len() <= self.rules.max_nodes);
+            prop_assert!(
+                failed == 0 || members.len() <= self.set.len(),
+                "raised while {failed} are failed"
+            );
+            let leader = member(*self.set.first().expect("a set is never empty")).public_key;
+            let followers = self.set.len() > 1;
+            let leader_stays = members.iter().any(|member| member.public_key == leader);
+            prop_assert!(
+                leader_stays || members.len() == self.set.len() || !followers || failed > 0,
+                "the leader went before a follower"
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn act(&mut self, action: Action) -> Result<(), TestCaseError> {
+        let now = self.now;
+        match action {
+            Action::Start(label) => {
+                let broken = self.broken;
+                if let Some(node) = label.number().and_then(|n| self.nodes.get_mut(&n))
+                    && !broken
+                {
+                    node.life = Life::Running { since: now };
+                }
+            }
+            Action::Spawn { .. } => {
+                let zone = self.place();
+                self.highest += 1;
+                self.spawned += 1;
+                self.nodes.insert(
+                    self.highest,
+                    Node {
+                        life: Life::Crashed { at: now },
+                        origin: Origin::Registry,
+                        crashes: 0,
+                        surplus: None,
+                        zone,
+                    },
+                );
+            }
+            Action::Stop(label) | Action::Remove { label, .. } => {
+                let number = label.number().unwrap_or_default();
+                prop_assert!(!self.in_a_set(number), "{label} votes and is removed");
+                let origin = self.nodes.get(&number).map(|node| node.origin);
+                prop_assert_eq!(
+                    origin,
+                    Some(Origin::Registry),
+                    "{} is somebody else's",
+                    label
+                );
+                self.nodes.remove(&number);
+            }
+            Action::Propose { members, .. } => {
+                let numbers = members.iter().filter_map(|member| member.node_id.number());
+                self.pending = Some(numbers.collect());
+            }
+            Action::Dismiss(_)
+            | Action::Probe
+            | Action::DestroyKey(_)
+            | Action::Erase(_)
+            | Action::Upgrade(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Time goes by: the chain finalises what is pending if its quorum votes.
+    pub(crate) fn elapse(&mut self) {
+        self.now += STEP;
+        let voting = self
+            .set
+            .iter()
+            .filter(|number| self.votes(**number))
+            .count();
+        if voting >= self.quorum()
+            && let Some(next) = self.pending.take()
+        {
+            self.raised += usize::from(next.len() > self.set.len());
+            self.set = next;
+        }
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        self.set.len() == self.target
+            && self.pending.is_none()
+            && self
+                .set
+                .iter()
+                .all(|number| matches!(self.condition(*number), Condition::Live))
+    }
+}
