@@ -15,6 +15,8 @@ pub struct FrontierWatch {
     newest: Option<Position>,
     /// The last report, and the registry's epoch that it was made for.
     report: Option<(Epoch, ArchiveEnd)>,
+    /// Whether this process has archived blocks that no report includes.
+    has_skipped: bool,
 }
 
 fn rank(position: &Position) -> (TimelineId, Height, Epoch) {
@@ -32,6 +34,7 @@ impl FrontierWatch {
             archive,
             newest: None,
             report: None,
+            has_skipped: false,
         }
     }
 
@@ -40,8 +43,21 @@ impl FrontierWatch {
         self.newest.as_ref().map(|newest| rank(newest).0)
     }
 
-    /// Notes an archived position, so that the next look skips everything up to it.
-    pub fn note(&mut self, position: &Position) {
+    /// Lets the next look skip everything up to a position that this process has archived.
+    pub fn skip_to(&mut self, position: &Position) {
+        self.has_skipped = true;
+        self.note(position);
+    }
+
+    /// Includes the skipped blocks in the next report. An archiver on another machine outlives a revert of the site, and must then
+    /// testify to what it wrote itself.
+    pub fn rewind(&mut self) {
+        if self.has_skipped {
+            *self = Self::new(Arc::clone(&self.archive));
+        }
+    }
+
+    fn note(&mut self, position: &Position) {
         if Some(rank(position)) > self.newest.as_ref().map(rank) {
             self.newest = Some(position.clone());
         }
@@ -60,7 +76,7 @@ impl FrontierWatch {
         Ok(true)
     }
 
-    /// Returns where the archive ends, as far as this process did not write it. `epoch` is the registry's.
+    /// Returns where the archive ends, apart from skipped blocks. `epoch` is the registry's.
     ///
     /// # Errors
     /// When the storage fails.

@@ -181,6 +181,7 @@ impl Archiver {
             Some(session) => Arc::clone(session),
             None => tail.open(self.job.session().await?),
         };
+        session.watch().rewind();
         let is_old = session.report_end(self.known(&session)).await;
         if is_old.inspect_err(|_| (tail.session, tail.writer) = (None, None))? {
             self.state.send_modify(|state| state.footing = None);
@@ -339,7 +340,7 @@ impl Archiver {
                 }
             }
             if let Some(end) = writer.flush()? {
-                session.watch().note(end);
+                session.watch().skip_to(end);
                 let archived = ArchivedBlock {
                     height: end.height,
                     timestamp: end.timestamp,

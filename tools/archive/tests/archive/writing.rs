@@ -2,7 +2,7 @@
 
 use std::{fs, num::NonZeroUsize};
 
-use axolotl_archive::{ArchiveError, WriteError};
+use axolotl_archive::{ArchiveError, FrontierWatch, WriteError};
 use axolotl_chain::{Chain, FollowFault, RawBlock};
 use axolotl_common::{
     BlockProof, Epoch, EpochRecord, Hash, Height, Origin, membership::RecordKind,
@@ -217,4 +217,18 @@ async fn only_the_next_final_block_is_stored() {
         "{error}"
     );
     fixture.restore(chain, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archiver_reports_its_own_blocks_after_a_broken_stream() {
+    let fixture = Fixture::new(6);
+    let mut watch = FrontierWatch::new(fixture.archive.clone());
+    assert_eq!(watch.look(Epoch(0)).unwrap().certificate, None);
+    let mut writer = fixture.writer(&fixture.chain);
+    write(&mut writer, &fixture.chain, 6);
+    watch.skip_to(writer.flush().unwrap().unwrap());
+
+    watch.rewind();
+    let end = watch.look(Epoch(0)).unwrap();
+    assert_eq!(end.certificate.unwrap().height, Height(6));
 }

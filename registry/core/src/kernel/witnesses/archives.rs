@@ -34,9 +34,14 @@ impl Archives {
         }
     }
 
+    /// Whether this registry's archiver has not reported yet.
+    pub(crate) fn is_unread(&self) -> bool {
+        self.is_expected && self.ends.is_empty()
+    }
+
     /// Whether the archiver is about to say how far the archive reaches.
     pub(crate) fn is_awaited(&self, now: Now) -> bool {
-        self.is_expected && self.ends.is_empty() && now < ARCHIVE_TIMEOUT
+        self.is_unread() && now < ARCHIVE_TIMEOUT
     }
 
     pub(crate) fn report(&mut self, place: Option<Hash>, end: ArchiveEnd) {
