@@ -197,11 +197,16 @@ impl Inner {
     /// Deletes a store that was set aside, once its successor has reached every block of the log.
     pub(super) fn discard_replaced_state(&self) -> Result<(), StorageError> {
         let needed = self.logged.0.max(self.spec.origin().first_block());
-        let is_complete = self.head.borrow().height() >= needed;
-        if is_complete && !self.is_state_complete.swap(true, Ordering::Relaxed) {
-            self.options
-                .access
-                .change(|| Replaced::discard_all(&self.dir.join(STATE_FILE)))?;
+        let height = self.head.borrow().height();
+        if height < needed || self.is_state_complete.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (access, store) = (self.options.access, self.dir.join(STATE_FILE));
+        access.change(|| Replaced::Legacy.discard(&store))?;
+        // If the log has lost its tail too, the unusable store is the only trace of those blocks until the chain continues.
+        if height > needed {
+            access.change(|| Replaced::Unusable.discard(&store))?;
+            self.is_state_complete.store(true, Ordering::Relaxed);
         }
         Ok(())
     }

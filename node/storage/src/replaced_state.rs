@@ -23,8 +23,6 @@ pub enum Replaced {
 }
 
 impl Replaced {
-    const ALL: [Self; 2] = [Self::Legacy, Self::Unusable];
-
     /// Returns where such a predecessor of `store` is kept.
     pub fn path(self, store: &Path) -> PathBuf {
         store.with_extension(match self {
@@ -45,14 +43,12 @@ impl Replaced {
         store.parent().map_or(Ok(()), sync_dir)
     }
 
-    /// Deletes the predecessors of a store that is complete.
+    /// Deletes such a predecessor of a store that is complete.
     ///
     /// # Errors
     /// When a file cannot be deleted.
-    pub fn discard_all(store: &Path) -> Result<(), FileError> {
-        Self::ALL
-            .iter()
-            .try_for_each(|kind| remove_if_there(&kind.path(store)).map(drop))
+    pub fn discard(self, store: &Path) -> Result<(), FileError> {
+        remove_if_there(&self.path(store)).map(drop)
     }
 }
 

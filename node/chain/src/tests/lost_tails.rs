@@ -105,6 +105,7 @@ fn an_unusable_store_is_kept_until_its_successor_is_complete() {
     }
     fs::write(segment(dir.path()), log).unwrap();
     let chain = open(dir.path(), options(NEVER));
+    assert!(aside.exists(), "the log may have lost its tail too");
     grow(&chain, 10);
     chain.close().unwrap();
     assert!(!aside.exists());
