@@ -498,7 +498,8 @@ fn a_conflict_is_found_last() {
 #[test]
 fn a_valid_record_stops_the_nodes_that_contradict_it() {
     let setup = schedules::quorum_back_after_its_loss;
-    finds(OfAll::ConflictIgnored, "one_chain", 5, setup);
+    // The registry's proof that the epoch has ended would stop them too.
+    OfRegistry::EpochEndsWithheld.during(|| finds(OfAll::ConflictIgnored, "one_chain", 5, setup));
 }
 
 #[test]

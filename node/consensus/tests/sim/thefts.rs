@@ -103,6 +103,8 @@ pub(crate) fn locked(seed: u64) -> Setup {
         at(2 * SECOND, LossFault::Lose(vec![3])),
         at(stolen, LossFault::Theft(Theft::Replace(ahead))),
         (stolen, starve),
+        // Otherwise the registry would relay its certificate, and the survivors would decide the block too.
+        at(stolen, LossFault::CutRegistry(0, vec![2])),
         at(stolen + 2 * SECOND, LossFault::Lose(vec![2])),
     ];
     if rng.random() {

@@ -76,7 +76,18 @@ async fn replaced_validators_sign_nothing_in_their_old_epoch() -> anyhow::Result
         fs::rename(hands.data(&format!("{label}.copy")), hands.data(label))?;
         hands.run(label)?;
     }
-    let forked = load::transact(&gateway, 1, Duration::from_secs(15)).await;
+    let copy = wait::until("an old copy", START, async || {
+        let copy = hands.cluster.rpcs()?.swap_remove(3);
+        copy.chain_id().await?;
+        Ok(copy)
+    })
+    .await?;
+    // A node refuses transactions until it has peers, which would prove nothing.
+    let patience = Duration::from_secs(20);
+    let forked = wait::until("a fork", patience, async || {
+        load::transact(&copy, 1, patience).await
+    })
+    .await;
     ensure!(
         forked.is_err(),
         "the old copies have acknowledged {forked:?}"

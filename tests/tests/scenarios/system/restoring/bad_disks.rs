@@ -200,6 +200,9 @@ async fn a_block_that_all_have_lost_is_reported_and_later_ones_are_repaired() ->
             &segment(&site.data(node), "blocks"),
             site.receipts[receipt].block_hash.as_slice(),
         )?;
+        // Otherwise the block would be repaired from the consensus log.
+        let lost = site.receipts[2].block_hash;
+        while flip_within(&segment(&site.data(node), "consensus"), lost.as_slice()).is_ok() {}
     }
     site.shell.up("SCRUB_INTERVAL=1s", "").await?;
     let status = site
