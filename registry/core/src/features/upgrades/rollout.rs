@@ -299,7 +299,9 @@ fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnSt
         if is_proven(state, node, proven_from, now) {
             return TurnStage::Passed;
         }
-        if now < clock.began + upgrade.turn_timeout() {
+        // A node that began to vote just in time may finish its proof: a rollback waits for nothing, and could cost the quorum.
+        let deadline = clock.began + upgrade.turn_timeout();
+        if now < deadline || (since < deadline && now < proven_from + VOTES_FOR) {
             return TurnStage::Votes { proven_from };
         }
     }

@@ -56,7 +56,7 @@ pub(crate) struct Turn {
     pub(crate) node: NodeId,
     /// When the turn began, or when this process started.
     pub(crate) began: Now,
-    /// When the turn ends at the latest.
+    /// By when the node must vote.
     pub(crate) until: Now,
     /// State of the node.
     pub(crate) stage: TurnStage,
@@ -282,7 +282,9 @@ fn wait(view: View<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
     plan.waiting
         .push(Waiting::Upgrade(Hold::UpgradeTurn { node }));
-    plan.look_at(turn.until);
+    if view.now < turn.until {
+        plan.look_at(turn.until);
+    }
     plan.look_at(view.now + NEWS_GRACE);
     match turn.stage {
         // The reports of the others say whether its votes arrive.
