@@ -1,4 +1,4 @@
-//! The whole state of the registry: the kernel's, and each feature's.
+//! The kernel's state together with each feature's. [`Core`](crate::Core) keeps the recovery machine beside it.
 
 use std::mem::take;
 

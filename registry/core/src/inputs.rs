@@ -22,7 +22,7 @@ use crate::{
     features::{
         backups::{self, sources, types::StoredBackup},
         health::{conditions, damage, deployment, readiness::Deployment, view, warnings},
-        history::{self as disk_reports, disks, expiry, types::KeptStep, volumes},
+        history::{self, disks, expiry, types::KeptStep, volumes},
         incidents::monitor::Monitor,
         maintenance::{checks::ZoneCheck, requests, view as maintenance_view},
         scaling,
@@ -323,7 +323,7 @@ impl Core {
         self.turn(at, |core, out| {
             let health = core.registrar(out).heartbeat(signed, beat)?;
             core.monitor.heard(&core.cluster.kernel, &signed.key, at);
-            disk_reports::review(&mut core.cluster.kernel, &core.recovery, &signed.key, out);
+            history::review(&mut core.cluster.kernel, &core.recovery, &signed.key, out);
             Ok(health)
         })
     }
@@ -731,7 +731,7 @@ impl Core {
         &self.cluster.kernel
     }
 
-    /// Returns that and the features'.
+    /// Returns the state of the kernel and of all features.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
@@ -742,7 +742,7 @@ impl Core {
     }
 }
 
-/// Data of removed nodes: results of the runtime, and the space that is left.
+/// Results of the runtime, and inputs of the features.
 impl Core {
     /// The runtime completed [`Command::DestroyKey`](crate::types::instance::Command::DestroyKey).
     pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! # Layers
-//! A module imports only from those listed below it; `tidy` checks that.
+//! A module imports only from those listed below it, except for the features' `types`; `tidy` checks that.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Calls of operators: the number of validators, the removal of nodes, and the shutdown.
+//! Dispatches the calls of operators to the kernel and the features.
 
 use axolotl_common::{
     NodeId,

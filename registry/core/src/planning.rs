@@ -1,4 +1,4 @@
-//! Makes a plan: the kernel's rules first, then those of each feature, in a fixed order.
+//! Makes a plan by calling the rules of the kernel and of each feature in a fixed order.
 
 use axolotl_common::NodeId;
 

@@ -4,6 +4,7 @@ pub mod admin_call;
 pub mod call;
 pub mod disks;
 pub mod effect;
+pub mod endorsements;
 pub mod instance;
 pub mod ledger;
 pub(crate) mod logged;

@@ -2,20 +2,19 @@
 //!
 //! | Question | Module |
 //! |---|---|
-//! | When has a silent node failed? | `nodes::liveness` |
+//! | When has a silent node failed? | `nodes::liveness`, after the timeouts in [`crate::types::timings`] |
 //! | When does a validator lose its seat? | `observe::seats`, then [`planner`] |
 //! | What may be done right now? | [`planner::permits`], `observe::fences` |
 //! | How is a lost quorum recovered? | [`recovery`] |
 //! | Who is an old copy? | [`frontier`] |
 //! | What signs records? | `handlers::{records, healing, proposals, registrar}`, through [`settings`] |
-//! | How do features affect it? | `claims` |
+//! | What do features ask of the planner? | `claims` |
 //!
 //! A module imports only those that follow it here: `handlers` change the state for an input; `discovery` answers nodes; `observe`
 //! derives the inputs of [`planner`] and [`recovery`]; [`state`] holds the parts, each with private fields.
 
 pub(crate) mod claims;
 pub(crate) mod discovery;
-pub mod endorsements;
 pub mod failover;
 pub mod fleet;
 pub mod frontier;

@@ -1,5 +1,5 @@
 //! The planner: pure functions from [`Desired`] and [`Observed`] state to actions and reasons for waiting. `crate::planning` calls
-//! them, and the rules of the features after them.
+//! them together with the rules of the features.
 //!
 //! [`permits`] says which operations are refused at present; rules 1, 2 and 16 to 18 are rows of that table.
 //!
@@ -22,7 +22,7 @@
 //! 11. Nodes that nobody needs are removed after a grace period, if a registry made them. While a validator is started
 //!     again, one is kept: that validator may have to be replaced yet.
 //! 12. A node that leaves by the operator's decision, or that nobody needs, runs on while others fetch the older blocks
-//!     that too few hold.
+//!     that too few hold. The history feature names these nodes.
 //! 13. A validator that is alive is replaced last: after those that are gone ([`crate::kernel::planner::lost_votes`]).
 //! 14. During a planned restart, validators are changed only for failures.
 //! 15. A proposal that lost its block to a change of the validators is signed again after it.

@@ -1,4 +1,4 @@
-//! The parts of the registry's state, and the read-only queries that span several of them.
+//! The parts of the kernel's state, and the read-only queries that span several of them.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -12,7 +12,6 @@ use crate::{
     Now,
     kernel::{
         claims::Claims,
-        endorsements::Endorsements,
         fleet::{Fleet, lifecycle::Managed},
         membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
         nodes::{
@@ -25,6 +24,7 @@ use crate::{
     },
     mutant,
     types::{
+        endorsements::Endorsements,
         instance::Origin,
         ledger::Provenance,
         node::{Leaving, NodeRecord},
@@ -36,7 +36,7 @@ use crate::{
     },
 };
 
-/// The registry's state. Each part keeps its fields private, and persists its own changes.
+/// The kernel's state. Each part keeps its fields private, and persists its own changes.
 #[derive(Clone, Debug)]
 pub struct State {
     /// Registered nodes.

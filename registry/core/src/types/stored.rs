@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    endorsements::Endorsements,
     instance::ManagedRecord,
     ledger::{Ledger, Memory},
     node::{Equivocation, NodeRecord, Swap},
@@ -25,7 +26,6 @@ use crate::{
         backups::types::NewestBackups, history::types::KeptData, maintenance::types::Reservation,
         upgrades::types::Upgrade,
     },
-    kernel::endorsements::Endorsements,
     mutant,
 };
 

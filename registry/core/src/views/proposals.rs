@@ -1,10 +1,10 @@
 //! The life cycle of proposals in `/status`.
 
 use axolotl_common::{
-    Decision, Hash, NodeId,
+    Decision, Hash,
     owners::deciders,
     proposal::{Motion, approvers},
-    registry_api::{Heartbeat, NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
+    registry_api::{NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
 };
 
 use crate::{
@@ -15,7 +15,6 @@ use crate::{
             chain::Chain,
             proposals::{Fate, Proposal},
         },
-        nodes::Node,
         observe::{proposals, snapshot},
         state::State,
     },
@@ -35,34 +34,6 @@ pub(super) fn shown(state: &State, now: Now) -> Vec<ProposalStatus> {
     own.take(SHOWN)
         .map(|proposal| status(state, chain, &proposal, now))
         .collect()
-}
-
-/// Returns the trusted nodes at the head of the chain, which get every change within moments.
-fn followers(state: &State, now: Now) -> impl Iterator<Item = (&Node, &Heartbeat)> {
-    state.nodes.all().values().filter_map(move |node| {
-        let (at, beat) = node.live.beat.as_ref()?;
-        let follows = state.rules.is_news(*at, now)
-            && node.live.caught_up_since.is_some()
-            && beat.unfit.is_none()
-            && beat.peers > 0;
-        (follows && state.is_trusted(&node.record) && node.record.leaving.is_none())
-            .then_some((node, beat))
-    })
-}
-
-/// Returns those of them that lack the epoch in force or the open proposal, or hold a withdrawn one.
-pub(crate) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
-    let Some(chain) = state.membership.chain() else {
-        return Vec::new();
-    };
-    let open = chain
-        .open_proposal()
-        .map(|open| open.signed.record.hash(&chain.document.chain()));
-    let behind = followers(state, now).filter(|(_, beat)| {
-        beat.epoch < chain.validators.epoch()
-            || (open.is_some() && beat.proposal.as_ref().map(|held| held.record) != open)
-    });
-    behind.map(|(node, _)| node.record.label.clone()).collect()
 }
 
 /// Returns the warning that calls approvers to a proposal that was issued again.
@@ -89,7 +60,9 @@ fn status(state: &State, chain: &Chain, proposal: &Proposal<'_>, now: Now) -> Pr
             (progress(chain, proposal, record, why), why.cloned())
         }
         // The next command may ask any node.
-        Fate::InForce if followers(state, now).any(|(_, beat)| beat.epoch < proposal.epoch()) => {
+        Fate::InForce
+            if proposals::followers(state, now).any(|(_, beat)| beat.epoch < proposal.epoch()) =>
+        {
             (ProposalState::Approved, None)
         }
         Fate::InForce => (ProposalState::InForce, None),

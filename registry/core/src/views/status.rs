@@ -123,7 +123,7 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
         addresses: record.addresses.clone(),
         http_url: record.http_url.clone(),
         rpc_url: record.rpc_url.clone(),
-        public_rpc_url: managed.and_then(|managed| public_rpc_url(managed, &record.rpc_url)),
+        public_rpc_url: managed.and_then(|managed| managed.public_rpc_url(&record.rpc_url)),
         role,
         approved: state.may_validate(record),
         quarantined: frontier::is_quarantined(state, node),
@@ -404,16 +404,4 @@ fn instance_info(managed: &Managed) -> Option<axolotl_common::registry_api::Runt
     managed
         .running_instance()
         .map(|instance| instance.info.clone())
-}
-
-/// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
-/// certificate shows in the address that it registered.
-pub(crate) fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
-    let instance = managed.record.instance.as_ref()?;
-    let url = instance.public_rpc_url.as_deref()?;
-    let place = url.strip_prefix("http://");
-    Some(match place {
-        Some(place) if registered.starts_with("https://") => format!("https://{place}"),
-        _ => url.to_owned(),
-    })
 }

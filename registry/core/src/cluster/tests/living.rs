@@ -429,6 +429,7 @@ fn a_removed_node_that_comes_back_gets_no_seat() {
     };
     assert_eq!(counted(&state), (1, 5));
     kept(&mut state, |data| data.node = fifth);
+    state.publish_claims();
     assert_eq!(counted(&state), (0, 4));
 }
 

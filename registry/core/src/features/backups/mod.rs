@@ -1,4 +1,5 @@
-//! The outcome of the last backups, as `axolotl backup` reports it. It is shown, and affects no decision.
+//! The outcome of the last backups, as `axolotl backup` reports it. Where an archive ends is the kernel's concern
+//! (`kernel::witnesses::archives`).
 
 pub(crate) mod lag;
 pub(crate) mod sources;

@@ -5,7 +5,7 @@ use axolotl_common::{
     registry_api::{BackupSource, NodeState},
 };
 
-use crate::{Now, kernel::state::State, types::node::NodeRecord, views::status::public_rpc_url};
+use crate::{Now, kernel::state::State, types::node::NodeRecord};
 
 /// Returns the node with this label, if the registry may call its address: that of a stranger may lead anywhere.
 fn callable<'a>(state: &'a State, label: &NodeId) -> Option<&'a NodeRecord> {
@@ -19,7 +19,7 @@ pub(crate) fn endpoint(state: &State, label: &NodeId) -> Option<(PublicKey, Vec<
     let record = callable(state, label)?;
     let managed = state.fleet.managed_of(record);
     let mut urls = vec![record.rpc_url.clone()];
-    urls.extend(managed.and_then(|managed| public_rpc_url(managed, &record.rpc_url)));
+    urls.extend(managed.and_then(|managed| managed.public_rpc_url(&record.rpc_url)));
     urls.dedup();
     Some((record.public_key, urls))
 }

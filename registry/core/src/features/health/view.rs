@@ -19,6 +19,7 @@ use super::{
 use crate::{
     Now,
     kernel::{
+        observe::proposals,
         planner::{
             is_victim,
             permits::{Brake, Operation},
@@ -26,7 +27,6 @@ use crate::{
         state::State,
     },
     types::plan::{Plan, Waiting},
-    views::proposals,
 };
 
 /// Returns the table of permitted actions, and what the loss of validators would cause.

@@ -64,10 +64,10 @@ pub(crate) fn movable(observed: &Observed, zone: &Zone, additions: usize) -> usi
 
 /// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
 pub(crate) fn next_move(observed: &Observed) -> Option<(&Seat, &Member)> {
-    let hold = observed.cordon.as_ref().filter(|hold| {
-        hold.drains && observed.recovering.is_none() && !observed.awaits_approval()
+    let cordon = observed.cordon.as_ref().filter(|cordon| {
+        cordon.drains && observed.recovering.is_none() && !observed.awaits_approval()
     })?;
-    let mut pairs = successors(observed, &hold.zone).into_iter();
+    let mut pairs = successors(observed, &cordon.zone).into_iter();
     pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
 }
 

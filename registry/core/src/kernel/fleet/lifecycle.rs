@@ -277,4 +277,16 @@ impl Managed {
             ended: None,
         })
     }
+
+    /// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
+    /// certificate shows in the address that it registered.
+    pub(crate) fn public_rpc_url(&self, registered: &str) -> Option<String> {
+        let instance = self.record.instance.as_ref()?;
+        let url = instance.public_rpc_url.as_deref()?;
+        let place = url.strip_prefix("http://");
+        Some(match place {
+            Some(place) if registered.starts_with("https://") => format!("https://{place}"),
+            _ => url.to_owned(),
+        })
+    }
 }

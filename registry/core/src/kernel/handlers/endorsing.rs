@@ -7,13 +7,10 @@ use axolotl_common::{
 };
 
 use crate::{
-    kernel::{
-        endorsements::{EXTRA_ENDORSEMENTS, Endorsements},
-        membership::chain::Chain,
-        state::State,
-    },
+    kernel::{membership::chain::Chain, state::State},
     types::{
         effect::{Effect, Output},
+        endorsements::{EXTRA_ENDORSEMENTS, Endorsements},
         occurrence::Occurrence,
         owner_refusal::OwnerRefusal,
         refusal::Refusal,

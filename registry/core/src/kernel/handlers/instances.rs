@@ -183,7 +183,7 @@ impl Instances<'_> {
         })
     }
 
-    /// Forgets a node that was removed, except for the data that is left of it.
+    /// Forgets a node that was removed. The history feature tracks its remaining data.
     pub(crate) fn removed(&mut self, label: &NodeId) {
         let number = self.state.max_number();
         self.state.fleet.reserve(number, self.out);

@@ -1,17 +1,49 @@
-//! The record that a proposal needs next, without anybody asking for it.
+//! The progress of a proposal: which nodes lack it, and the record that it needs next.
 
-use axolotl_common::{ForkChange, Height, ParamsChange, membership::RecordKind, proposal::Motion};
+use axolotl_common::{
+    ForkChange, Height, NodeId, ParamsChange, membership::RecordKind, proposal::Motion,
+    registry_api::Heartbeat,
+};
 
 use super::{roster::Roster, rule_changes};
 use crate::{
     Now,
     kernel::{
         membership::proposals::{Fate, Proposal},
+        nodes::Node,
         planner::observed::Observed,
         state::State,
     },
     types::{plan::SeatChange, refusal::Refusal},
 };
+
+/// Returns the trusted nodes at the head of the chain, which get every change within moments.
+pub(crate) fn followers(state: &State, now: Now) -> impl Iterator<Item = (&Node, &Heartbeat)> {
+    state.nodes.all().values().filter_map(move |node| {
+        let (at, beat) = node.live.beat.as_ref()?;
+        let follows = state.rules.is_news(*at, now)
+            && node.live.caught_up_since.is_some()
+            && beat.unfit.is_none()
+            && beat.peers > 0;
+        (follows && state.is_trusted(&node.record) && node.record.leaving.is_none())
+            .then_some((node, beat))
+    })
+}
+
+/// Returns those of them that lack the epoch in force or the open proposal, or hold a withdrawn one.
+pub(crate) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
+    let Some(chain) = state.membership.chain() else {
+        return Vec::new();
+    };
+    let open = chain
+        .open_proposal()
+        .map(|open| open.signed.record.hash(&chain.document.chain()));
+    let behind = followers(state, now).filter(|(_, beat)| {
+        beat.epoch < chain.validators.epoch()
+            || (open.is_some() && beat.proposal.as_ref().map(|held| held.record) != open)
+    });
+    behind.map(|(node, _)| node.record.label.clone()).collect()
+}
 
 /// Whether a proposal was superseded, and a block could still carry it.
 pub(crate) fn is_withdrawing(proposal: &Proposal<'_>, head: Height) -> bool {

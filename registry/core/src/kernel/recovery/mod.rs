@@ -45,9 +45,9 @@ use axolotl_common::{
     registry_api::Directive,
 };
 
-use crate::{
-    kernel::endorsements::Endorsements,
-    types::{ledger::Ledger, milestone::Milestone, platform::Platform, reason::Fence},
+use crate::types::{
+    endorsements::Endorsements, ledger::Ledger, milestone::Milestone, platform::Platform,
+    reason::Fence,
 };
 
 pub use self::{

@@ -9,7 +9,7 @@ use super::unique_state;
 use crate::{
     Now,
     cluster::{Cluster, tests::*},
-    kernel::observe::snapshot,
+    planning,
     types::node::Leaving,
 };
 
@@ -53,7 +53,8 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
     .sign(&document.chain(), &key(99));
     state.kernel.membership.form(document, next, &mut output());
     let is_stopped = |state: &Cluster| {
-        !snapshot::observe(&state.kernel, NOW, None)
+        !planning::observe(state, NOW, None)
+            .kernel
             .dismissed
             .is_empty()
     };

@@ -249,7 +249,7 @@ fn a_voting_validator_is_moved_only_at_rest() {
             Some(3),
         ),
         ("old reports", |o| o.kernel.seats[0].lately = false, None),
-        ("an upgrade", |o| o.rollout = upgrade_of(&[]), None),
+        ("an upgrade", |o| o.spares.is_upgrading = true, None),
         (
             "no spares are kept",
             |o| o.kernel.rules.spare_nodes = 0,

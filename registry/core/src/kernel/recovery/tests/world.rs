@@ -217,7 +217,7 @@ impl World {
             nodes: nodes.collect(),
             trust: self.trust,
             platform: Platform::default(),
-            endorsements: crate::kernel::endorsements::Endorsements::default(),
+            endorsements: crate::types::endorsements::Endorsements::default(),
             unfit: Vec::new(),
             frontier: None,
             exits_proven: false,
