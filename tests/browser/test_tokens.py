@@ -100,6 +100,23 @@ def test_a_wallet_gets_a_url_that_works(page):
     expect(page.locator("[data-problem]")).to_have_count(0)
 
 
+def test_a_token_entered_during_a_poll_is_used_at_once(page):
+    polls = []
+
+    def hold(route):
+        polls.append(route)
+        page.evaluate("document.body.dataset.polling = 'yes'")
+
+    page.route(f"{REGISTRY}/status", hold)
+    page.goto(f"{REGISTRY}/#/operate")
+    expect(page.locator("body")).to_have_attribute("data-polling", "yes")
+    page.locator("#token").fill((SECRETS / "read_token").read_text())
+    page.keyboard.press("Enter")
+    polls[0].continue_()
+    # Half the pause of a locked page.
+    expect(page.locator("#connection")).to_have_class("connection live", timeout=15_000)
+
+
 def test_each_token_goes_only_to_its_own_server(page):
     sent = set()
     page.on("request", lambda request: sent.add((urlsplit(request.url).port, request.headers.get("authorization"))))

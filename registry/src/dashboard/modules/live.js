@@ -50,13 +50,14 @@ export class Follower {
 
   async #run() {
     for (;;) {
+      // Armed first, or a token that is entered during the poll would wait out the pause.
+      const woken = new Promise((resolve) => {
+        this.#wake = resolve;
+      });
       const streamed = await this.#stream();
       await this.#poll(streamed);
       const time = streamed ? RECONNECT_MS : this.#mode === "locked" ? LOCKED_MS : POLL_MS;
-      await new Promise((resolve) => {
-        this.#wake = resolve;
-        setTimeout(resolve, time);
-      });
+      await Promise.race([woken, new Promise((resolve) => setTimeout(resolve, time))]);
     }
   }
 
