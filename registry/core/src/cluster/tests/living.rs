@@ -415,6 +415,29 @@ fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
 }
 
 #[test]
+fn the_namesake_of_a_running_validator_gets_no_seat() {
+    let mut state = state(4);
+    let fifth = NodeId::numbered(5);
+    let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
+    node.record.standing = Standing::Approved;
+    let document = state.kernel.membership.chain().unwrap().document.clone();
+    for i in 1..=5 {
+        beat(&mut state, AT, i, 100);
+    }
+    for (name, candidates) in [(9, 1), (5, 0)] {
+        let mut record = document.epoch();
+        record.members[3].node_id = NodeId::numbered(name);
+        let signed = record.sign(&document.chain(), &key(99));
+        state
+            .kernel
+            .membership
+            .form(document.clone(), signed, &mut output());
+        let observed = snapshot::observe(&state.kernel, AT, None);
+        assert_eq!(observed.candidates.len(), candidates, "node{name}");
+    }
+}
+
+#[test]
 fn a_removed_node_that_comes_back_gets_no_seat() {
     let mut state = state(4);
     for i in 1..=5 {

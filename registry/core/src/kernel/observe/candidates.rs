@@ -1,6 +1,6 @@
 //! Nodes that could take a seat, and how far they are.
 
-use axolotl_common::{NodeId, registry_api::NodeState};
+use axolotl_common::{Member, NodeId, registry_api::NodeState};
 
 use crate::{
     Now,
@@ -32,7 +32,12 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
             || record.leaving.is_some()
             || state.conduct.is_muted(record)
             || !state.may_validate(record)
-            || chain.validators.contains(&record.public_key);
+            || chain.validators.contains(&record.public_key)
+            || chain
+                .validators
+                .members()
+                .iter()
+                .any(|member| is_namesake(state, verdicts, label, member));
         let health = verdicts.get(label).map(|verdict| verdict.state);
         let managed = state.fleet.managed_of(record);
         let loops = managed.and_then(|managed| managed.backoff.loops_until());
@@ -100,6 +105,17 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
         }
     }
     candidates
+}
+
+/// Whether a label is the name on the chain of a running validator. A store from an older backup may have given that validator another
+/// label, and the nodes refuse a record with both.
+fn is_namesake(state: &State, verdicts: &Verdicts, label: &NodeId, member: &Member) -> bool {
+    member.node_id == *label
+        && state
+            .nodes
+            .by_key(&member.public_key)
+            .and_then(|holder| verdicts.get(&holder.record.label))
+            .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
 }
 
 /// Whether a node has missed a heartbeat.
