@@ -5,6 +5,7 @@
 //! `tokio`, `axum` and `libp2p` are not dependencies.
 
 pub mod authority;
+pub mod block_ranges;
 pub mod certificate;
 pub mod crypto;
 pub mod encrypted;
@@ -42,6 +43,7 @@ pub mod votes;
 pub mod zone;
 
 pub use authority::{Appointment, Approval, Authorities, Authority, Decision, OfflineKeys};
+pub use block_ranges::BlockRanges;
 pub use certificate::{CommitCertificate, VoteKind};
 pub use crypto::{KeyPair, KeyPrefix, PublicKey, Signature};
 pub use error_chain::error_chain;

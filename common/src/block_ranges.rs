@@ -1,0 +1,200 @@
+//! Sets of heights: which blocks a node, a disk or an archive holds.
+
+use std::{fmt, ops::RangeInclusive};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ids::Height;
+
+/// Ranges that are named in a text; the others are counted.
+const NAMED_RANGES: usize = 4;
+
+/// A set of heights: the first and last height of each range, ascending, with gaps between the ranges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(from = "Vec<[Height; 2]>")]
+pub struct BlockRanges(Vec<[Height; 2]>);
+
+impl BlockRanges {
+    /// Returns the heights from `first` to `last`; none if `last` is lower.
+    pub fn of(first: Height, last: Height) -> Self {
+        vec![[first, last]].into()
+    }
+
+    /// Returns whether the set has no height.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the ranges, ascending.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = RangeInclusive<u64>> + '_ {
+        self.0.iter().map(|[first, last]| first.0..=last.0)
+    }
+
+    /// Returns the lowest height.
+    pub fn first(&self) -> Option<Height> {
+        self.0.first().map(|[first, _]| *first)
+    }
+
+    /// Returns the highest height.
+    pub fn last(&self) -> Option<Height> {
+        self.0.last().map(|[_, last]| *last)
+    }
+
+    /// Returns the number of heights.
+    pub fn count(&self) -> u64 {
+        let lengths = self.iter().map(|range| range.end() - range.start());
+        lengths.fold(0, |sum, length| {
+            sum.saturating_add(length.saturating_add(1))
+        })
+    }
+
+    /// Returns the range that contains a height.
+    pub fn around(&self, height: Height) -> Option<RangeInclusive<u64>> {
+        let [first, last] = self
+            .0
+            .get(self.0.partition_point(|[_, last]| *last < height))?;
+        (*first <= height).then_some(first.0..=last.0)
+    }
+
+    /// Returns whether the set has a height.
+    pub fn contains(&self, height: Height) -> bool {
+        self.around(height).is_some()
+    }
+
+    /// Returns the heights that are in either set.
+    #[must_use]
+    pub fn with(&self, other: &Self) -> Self {
+        [&self.0[..], &other.0[..]].concat().into()
+    }
+
+    /// Returns the heights that are in both sets.
+    #[must_use]
+    pub fn within(&self, other: &Self) -> Self {
+        self.without(&self.without(other))
+    }
+
+    /// Returns the heights that are not in `other`.
+    #[must_use]
+    pub fn without(&self, other: &Self) -> Self {
+        let mut left = Vec::new();
+        for &[first, last] in &self.0 {
+            let from = other.0.partition_point(|[_, end]| *end < first);
+            let mut next = Some(first);
+            for [start, end] in other.0[from..].iter().take_while(|cut| cut[0] <= last) {
+                if let Some(next) = next.filter(|next| next < start) {
+                    left.push([next, Height(start.0 - 1)]);
+                }
+                next = end.0.checked_add(1).map(Height);
+            }
+            left.extend(next.filter(|next| *next <= last).map(|next| [next, last]));
+        }
+        Self(left)
+    }
+
+    /// Returns a superset of at most so many ranges, by closing the smallest gaps.
+    #[must_use]
+    pub fn coarsened(&self, most: usize) -> Self {
+        let gaps = self.0.windows(2).map(|pair| [pair[0][1], pair[1][0]]);
+        let mut gaps: Vec<_> = gaps.collect();
+        gaps.sort_by_key(|[below, above]| above.0 - below.0);
+        gaps.truncate(self.0.len().saturating_sub(most));
+        self.with(&gaps.into())
+    }
+}
+
+impl From<Vec<[Height; 2]>> for BlockRanges {
+    fn from(mut ranges: Vec<[Height; 2]>) -> Self {
+        ranges.retain(|[first, last]| first <= last);
+        ranges.sort_unstable();
+        ranges.dedup_by(|[first, last], [_, end]| {
+            let touches = first.0 <= end.0.saturating_add(1);
+            if touches {
+                *end = (*end).max(*last);
+            }
+            touches
+        });
+        Self(ranges)
+    }
+}
+
+impl FromIterator<Height> for BlockRanges {
+    fn from_iter<I: IntoIterator<Item = Height>>(heights: I) -> Self {
+        Vec::from_iter(heights.into_iter().map(|height| [height; 2])).into()
+    }
+}
+
+/// `block 7`, or `blocks 1 to 900, 950`.
+impl fmt::Display for BlockRanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.count() {
+            0 => "no blocks",
+            1 => "block",
+            _ => "blocks",
+        })?;
+        for (index, [first, last]) in self.0.iter().take(NAMED_RANGES).enumerate() {
+            write!(f, "{} {first}", if index == 0 { "" } else { "," })?;
+            if first != last {
+                write!(f, " to {last}")?;
+            }
+        }
+        match self.0.get(NAMED_RANGES..) {
+            None | Some([]) => Ok(()),
+            Some(rest) => write!(f, " and {} more", Self(rest.to_vec()).count()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The subset of the heights 0 to 6 that a bit mask names, both ways.
+    fn subset(mask: u8) -> (BlockRanges, BTreeSet<Height>) {
+        let heights = (0..7).filter(|bit| mask & (1 << bit) != 0).map(Height);
+        (heights.clone().collect(), heights.collect())
+    }
+
+    #[test]
+    fn ranges_behave_as_sets_of_heights() {
+        for (ranges, set) in (0..128).map(subset) {
+            assert_eq!(ranges.count(), set.len() as u64);
+            for height in (0..8).map(Height) {
+                assert_eq!(ranges.contains(height), set.contains(&height));
+            }
+            let coarse = ranges.coarsened(2);
+            assert!(coarse.iter().count() <= 2 && ranges.without(&coarse).is_empty());
+            for (other, other_set) in (0..128).map(subset) {
+                let both = |set: BTreeSet<Height>| BlockRanges::from_iter(set);
+                assert_eq!(ranges.with(&other), both(&set | &other_set));
+                assert_eq!(ranges.within(&other), both(&set & &other_set));
+                assert_eq!(ranges.without(&other), both(&set - &other_set));
+            }
+        }
+    }
+
+    #[test]
+    fn untidy_ranges_are_normalised_when_read() {
+        let most = 1 << 60;
+        let text = format!("[[9,{most}],[5,4],[1,2],[3,3],[20,30]]");
+        let ranges: BlockRanges = serde_json::from_str(&text).unwrap();
+        assert_eq!(Vec::from_iter(ranges.iter()), [1..=3, 9..=most]);
+        assert!(ranges.without(&ranges).is_empty());
+        assert_eq!(
+            ranges.with(&BlockRanges::of(Height(0), Height(9))).count(),
+            most + 1
+        );
+    }
+
+    #[test]
+    fn a_text_names_the_first_ranges() {
+        let text = |heights: &[u64]| {
+            BlockRanges::from_iter(heights.iter().copied().map(Height)).to_string()
+        };
+        assert_eq!(text(&[7]), "block 7");
+        assert_eq!(text(&[1, 2, 3, 5]), "blocks 1 to 3, 5");
+        assert_eq!(text(&[1, 3, 5, 7, 9, 10]), "blocks 1, 3, 5, 7 and 2 more");
+    }
+}
