@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 
 /// Most ports that are tried.
 const MAX_TRIES: u16 = 1_000;
+/// Node numbers wrap at this many, so that the ports of replaced nodes are used again.
+const WINDOW: u64 = 400;
 
-/// Ports of the node with number 1; node k tries `base + k - 1` first.
+/// Ports of the node with number 1; node k tries `base + (k - 1) % 400` first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortBases {
     /// libp2p.
@@ -55,9 +57,8 @@ impl Ports {
     ) -> io::Result<Self> {
         let mut taken = taken.clone();
         let mut first_free = |kept: Option<u16>, base: u16| {
-            let offset = u16::try_from(number.saturating_sub(1)).unwrap_or(u16::MAX);
-            let from = base.saturating_add(offset);
-            let candidates = from..=from.saturating_add(MAX_TRIES);
+            let from = base.saturating_add((number.saturating_sub(1) % WINDOW) as u16);
+            let candidates = (from..=from.saturating_add(MAX_TRIES)).chain(base..from);
             let port = kept
                 .into_iter()
                 .chain(candidates)
@@ -82,6 +83,22 @@ impl Ports {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ports_of_replaced_nodes_are_used_again() {
+        let host: IpAddr = (0x7f40_0000 | std::process::id()).to_be_bytes().into();
+        let bases = PortBases {
+            p2p: 20_051,
+            http: 21_080,
+            rpc: 65_500,
+        };
+        let mut taken = BTreeSet::new();
+        for number in 15_486..15_490 {
+            let chosen = Ports::choose(None, bases, number, host, &taken).unwrap();
+            assert!(chosen.p2p < 20_500 && chosen.http < 21_500, "{chosen:?}");
+            assert!(chosen.all().into_iter().all(|port| taken.insert(port)));
+        }
+    }
 
     #[test]
     fn kept_ports_come_first_and_occupied_ones_are_passed_over() {
