@@ -326,7 +326,7 @@ impl Command {
             Self::Verify(args) => tools::proof::verify(&args),
             Self::Keys(args) => tools::keys::run(args),
             Self::Genesis(args) => axolotl_genesis::run(args),
-            Self::Snapshot(args) => tools::snapshot::run(args),
+            Self::Snapshot(args) => tools::snapshot::run(args, sources),
             Self::Conflict(args) => tools::conflict::run(args),
             Self::Completions(args) => completions::run(args),
             Self::Manual(args) => manual::run(&args),

@@ -149,6 +149,14 @@ impl CommitCertificate {
             validators,
         )
     }
+
+    /// As [`Self::verify`], except for the signatures, which are nearly all of its cost.
+    ///
+    /// # Errors
+    /// The first fault found.
+    pub fn check_signers(&self, validators: &ValidatorSet) -> Result<(), CertificateError> {
+        check_signers(&self.signatures, self.epoch, validators)
+    }
 }
 
 /// Checks that a quorum of `validators` cast this vote, each signer once. Cheap checks come first.
@@ -157,6 +165,23 @@ pub(crate) fn verify_quorum(
     (epoch, height, round, block): (Epoch, Height, Round, Hash),
     kind: VoteKind,
     chain: &ChainRef,
+    validators: &ValidatorSet,
+) -> Result<(), CertificateError> {
+    check_signers(signatures, epoch, validators)?;
+    let message = vote_sign_bytes(chain, epoch, height, round, kind, Some(block));
+    match signatures
+        .iter()
+        .find(|(signer, signature)| !signer.verify(&message, signature))
+    {
+        Some((signer, _)) => Err(CertificateError::BadSignature(*signer)),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the signers are a quorum of `validators`, each listed once.
+fn check_signers(
+    signatures: &[(PublicKey, Signature)],
+    epoch: Epoch,
     validators: &ValidatorSet,
 ) -> Result<(), CertificateError> {
     if epoch != validators.epoch() {
@@ -181,14 +206,7 @@ pub(crate) fn verify_quorum(
             quorum,
         });
     }
-    let message = vote_sign_bytes(chain, epoch, height, round, kind, Some(block));
-    match signatures
-        .iter()
-        .find(|(signer, signature)| !signer.verify(&message, signature))
-    {
-        Some((signer, _)) => Err(CertificateError::BadSignature(*signer)),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 #[cfg(test)]

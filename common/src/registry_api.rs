@@ -25,7 +25,10 @@ pub use self::{
         RecoveryAnswer, SealPreview, SignedDirective, StagedDraft, StopReason, control_path,
     },
     failure::ConsensusFailure,
-    history::{DataBudget, HistoryReport, StateReport},
+    history::{
+        DataBudget, HISTORY_OFFERS_PATH, HistoryLoss, HistoryOffer, HistoryReport, HistoryWork,
+        MAX_HISTORY_ANSWER_BYTES, RelayedRequest, StateReport,
+    },
     incidents::{
         ClientImpact, Incident, IncidentStage, IncidentStep, IncidentsResponse, Resolution,
     },
@@ -61,7 +64,7 @@ pub use self::{
 };
 use crate::fault_model::FaultModel;
 use crate::{
-    FrontierProofs,
+    BlockRanges, FrontierProofs,
     certificate::CommitCertificate,
     crypto::PublicKey,
     evidence::Evidence,
@@ -374,6 +377,12 @@ pub struct Heartbeat {
     /// The last certificates of the epochs in `wanted_ends`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_ends: Vec<CommitCertificate>,
+    /// Lowest block that the node is configured to hold; absent from nodes of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floor: Option<Height>,
+    /// Blocks from `oldest` on that are damaged or lack their receipts, and perhaps some between them.
+    #[serde(default, skip_serializing_if = "BlockRanges::is_empty")]
+    pub gaps: BlockRanges,
 }
 
 /// Damage to the blocks of a node.
@@ -415,6 +424,12 @@ pub struct HealthResponse {
     /// Ended epochs whose last certificate the registry lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub wanted_ends: Vec<Epoch>,
+    /// Readers of stored history, from which this node may fetch old blocks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readers: Vec<HistoryOffer>,
+    /// Nodes that may get a seat and have not caught up: their state sync comes first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joining: Vec<PublicKey>,
 }
 
 /// One node in `GET /status`. The first eight fields keep the names that scripts of the original system read.

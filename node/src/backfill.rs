@@ -1,132 +1,113 @@
-//! Fetches the blocks below those that this node holds: after it took over the state of a peer it has none of them.
+//! Fetches the blocks below those that this node holds: after state sync it has none of them.
 //!
-//! It votes and serves reads meanwhile. Only then does the registry count it among those that hold the history.
+//! It votes and serves reads meanwhile. Each round [plans](plan) adjacent chunks, [fetches](fetch) them from several sources at
+//! once, verifies them from the top, and writes them together. Progress is the chain's oldest block, so a restart resumes there.
 
-use std::{sync::Arc, time::Duration};
+mod fetch;
+mod plan;
 
-use alloy_primitives::Bytes;
+use std::{
+    num::NonZeroU32,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
 use anyhow::Context;
-use axolotl_chain::{Backfill, Replacement, StorageError};
-use axolotl_common::{Height, PublicKey};
-use axolotl_engine::sync::{add_failures, repeat_declined};
-use axolotl_ledger::failures::MAX_REVERT_BYTES;
-use axolotl_network::{Fault, Network, SyncBlock, limits::REQUESTS_PER_S};
-use axolotl_storage::block_log::{failed_count, raw_transactions};
+use axolotl_chain::{Backfill, RepairFault, Replacement, StorageError};
+use axolotl_common::{Height, certificate::CertificateError};
+use axolotl_network::Fault;
+use axolotl_service::telemetry::LogThrottle;
+use futures::future::join_all;
+use tokio::time::sleep;
 
+use self::plan::{Chunk, Load, Miss, Planner};
 use crate::node::Node;
 
 /// Interval at which it is checked whether blocks are missing.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Blocks that are fetched at a time; fewer, once so many were larger than [`BATCH_BYTES`]. Each batch costs three syncs.
-const BLOCKS: u64 = 1_024;
-/// Bytes of blocks and receipts that are held at a time, but for the last answer of a peer: they come in ascending order and are verified
-/// in descending order.
-const BATCH_BYTES: usize = 32 << 20;
-/// Pause between two batches, in which checkpoints have the store to themselves.
-const PAUSE: Duration = Duration::from_millis(50);
-/// Pause before the peers are asked again when none had the blocks.
-const RETRY: Duration = Duration::from_secs(5);
-/// Receipts count as lost when every connected peer was asked for them in so many rounds, a minute in all: others may be away
-/// for a moment.
-const LOST_ROUNDS: u32 = 12;
-/// Pause after a request for receipts. A peer that has lost them, or runs an earlier release, is asked block by block, and bans a
-/// node that exceeds its rate.
-const REQUEST_PAUSE: Duration = Duration::from_millis(10);
-const _: () = assert!(REQUEST_PAUSE.as_secs_f64() * REQUESTS_PER_S > 1.5);
+/// Pause after a round, in which checkpoints have the store to themselves.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Pause while no source can be asked.
+const RETRY: Duration = Duration::from_millis(250);
+/// The chain counts as busy for so long after the last block with transactions.
+const BUSY_FOR: Duration = Duration::from_secs(2);
+/// While the chain is busy, a round is followed by a pause of so many times its work.
+const BUSY_PAUSE_FACTOR: u32 = 3;
+/// Backfill leaves this part of the disk free, or [`RESERVE_BYTES`] if that is less: a full disk would end the node.
+const RESERVE_PART: u64 = 20;
+const RESERVE_BYTES: u64 = 1 << 30;
 
-/// Runs until the node ends, or its disk fails.
-pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
+/// Runs until the node ends, or its disk fails. `rate` limits the blocks per second.
+pub(crate) async fn run(node: Arc<Node>, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        sleep(INTERVAL).await;
         let is_behind = node.sync.status().borrow().syncing;
         let (oldest, head) = (node.chain.oldest_block(), node.chain.head().height());
         // Above the head there is a block whose state was not adopted yet.
         if !is_behind && oldest <= head && oldest > node.floor() {
-            fill(&node).await?;
+            fill(&node, rate).await?;
         }
     }
 }
 
 /// Fetches all blocks that are missing.
-async fn fill(node: &Node) -> anyhow::Result<()> {
+async fn fill(node: &Node, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
     let chain = node.chain.clone();
-    let begun = tokio::task::spawn_blocking(move || Backfill::new(chain)).await?;
-    let mut backfill = match begun {
+    let mut backfill = match tokio::task::spawn_blocking(move || Backfill::new(chain)).await? {
         Ok(backfill) => backfill,
         Err(error) if !error.is_fatal() => {
             tracing::warn!(%error, "cannot backfill older blocks until this block is repaired");
-            tokio::time::sleep(RETRY).await;
+            sleep(INTERVAL).await;
             return Ok(());
         }
         Err(error) => return Err(error.into()),
     };
     tracing::info!(oldest = %node.chain.oldest_block(), "backfilling older blocks");
-    let mut without_receipts = 0;
-    // Nodes that join at the same time begin with different peers, and all share the work.
-    let (mut most, mut turn) = (BLOCKS, usize::from(node.key.0[0]));
-    'batches: loop {
-        let lowest = node.floor();
-        // A batch that begins below what any peer holds would never come, and its upper blocks would be lost with those peers.
-        let held = oldest_of_peers(&node.network).filter(|held| *held < node.chain.oldest_block());
-        let work = tokio::task::spawn_blocking(move || {
-            let taken = backfill.take_own(lowest);
-            let wanted = backfill.wanted(most, lowest.max(held.unwrap_or(lowest)));
-            (backfill, taken, wanted)
-        });
-        let (back, taken, wanted) = work.await.context("reading older blocks panicked")?;
-        backfill = back;
-        if taken? {
-            tokio::time::sleep(PAUSE).await;
+    // Nodes that join at the same time begin with different peers.
+    let mut planner = Planner::new(usize::from(node.key.0[0]), rate);
+    let (mut traffic, mut warnings) = (Traffic::of(node), LogThrottle::default());
+    loop {
+        if is_short_of_space(node) {
+            warnings.log(|| tracing::warn!("backfill waits for free disk space"));
+            sleep(INTERVAL).await;
             continue;
         }
-        let Some(wanted) = wanted else {
-            break;
+        let (started, oldest) = (Instant::now(), node.chain.oldest_block());
+        let (floor, load) = (node.floor(), traffic.load(node));
+        let most = planner.round_blocks(load);
+        let next = move |backfill: &mut Backfill| {
+            Ok((backfill.take_own(floor)?, backfill.wanted(most, floor)))
         };
-        let (first, count) = (Height(*wanted.start()), wanted.end() - wanted.start() + 1);
-        let (mut added, mut were_missing) = (false, false);
-        let needs_receipts = without_receipts < LOST_ROUNDS;
-        turn += 1;
-        for peer in peers_with(&node.network, first, turn) {
-            let blocks = match fetch(node, peer, first, count as u32, needs_receipts).await {
-                Ok(blocks) => blocks,
-                Err(Missed::NoAnswer) => continue,
-                Err(Missed::NoReceipts) => {
-                    were_missing = true;
+        let (next, back) = with(backfill, next).await?;
+        backfill = back;
+        let work = match next {
+            (true, _) => started.elapsed(),
+            (false, None) => break,
+            (false, Some(wanted)) => {
+                let chunks = planner.plan(wanted, &node.sources.offers(), load, started);
+                if chunks.is_empty() {
+                    sleep(RETRY).await;
                     continue;
                 }
-                Err(Missed::TooLarge(fetched)) => {
-                    most = (fetched / 2).max(1);
-                    continue 'batches;
-                }
-            };
-            were_missing |= blocks.iter().any(|block| block.receipts.is_none());
-            let work = tokio::task::spawn_blocking(move || {
-                let outcome = backfill.add(&blocks);
-                (backfill, outcome)
-            });
-            let (back, outcome) = work.await.context("adding older blocks panicked")?;
-            backfill = back;
-            match outcome {
-                Ok(()) => {
-                    added = true;
-                    break;
-                }
-                Err(error @ StorageError::Repair { .. }) => {
-                    tracing::warn!(%peer, %error, "a peer sent blocks that are not from this chain");
-                    node.network.report(peer, Fault::InvalidBlock);
-                }
-                Err(error) => return Err(error.into()),
+                let (work, back) = round(node, backfill, &mut planner, &chunks).await?;
+                backfill = back;
+                work
             }
-        }
-        without_receipts = match (added, were_missing) {
-            // Those of the next blocks are probably lost as well: one more round shows it.
-            (true, true) if without_receipts >= LOST_ROUNDS => LOST_ROUNDS - 1,
-            (true, _) => 0,
-            (false, true) => without_receipts + 1,
-            // No peer gave the blocks at all.
-            (false, false) => without_receipts,
         };
-        tokio::time::sleep(if added { PAUSE } else { RETRY }).await;
+        let added = oldest.0.saturating_sub(node.chain.oldest_block().0);
+        let limited = rate.map(|rate| Duration::from_secs(added) / rate.get());
+        let yielded = match load {
+            Load::Busy => work * BUSY_PAUSE_FACTOR,
+            Load::Idle => Duration::ZERO,
+        };
+        sleep(
+            limited
+                .unwrap_or_default()
+                .saturating_sub(started.elapsed())
+                .max(yielded)
+                .max(PAUSE),
+        )
+        .await;
     }
     let oldest = node.chain.oldest_block();
     if oldest <= node.floor() {
@@ -135,94 +116,96 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the lowest block that a connected peer holds.
-fn oldest_of_peers(network: &Network) -> Option<Height> {
-    let peers = network.peers();
-    let connected = peers.iter().filter(|peer| peer.connected);
-    connected
-        .filter_map(|peer| Some(peer.status.as_ref()?.oldest))
-        .min()
-}
-
-/// Connected peers that hold every block from a height on. Each turn begins with the next one.
-fn peers_with(network: &Network, first: Height, turn: usize) -> Vec<PublicKey> {
-    let peers = network.peers();
-    let holds = peers.iter().filter(|peer| {
-        let status = peer.status.as_ref();
-        peer.connected && status.is_some_and(|status| status.oldest <= first)
-    });
-    let mut holders: Vec<PublicKey> = holds.map(|peer| peer.key).collect();
-    let first = turn % holders.len().max(1);
-    holders.rotate_left(first);
-    holders
-}
-
-/// Why a peer gave no blocks that can be used.
-enum Missed {
-    /// A request has no answer, or the peer does not have the blocks.
-    NoAnswer,
-    /// The peer lacks the receipts of a block.
-    NoReceipts,
-    /// So many blocks are too large to be held at a time.
-    TooLarge(u64),
-}
-
-/// Asks a peer for so many blocks, with their receipts; unless `needs_receipts`, with those that it has.
-async fn fetch(
+/// Fetches chunks, and adds those above the first one that fails. Returns how long verifying and writing took.
+async fn round(
     node: &Node,
-    peer: PublicKey,
-    first: Height,
-    count: u32,
-    needs_receipts: bool,
-) -> Result<Vec<Replacement>, Missed> {
-    let network = &node.network;
-    let (mut blocks, mut bytes): (Vec<SyncBlock>, usize) = (Vec::new(), 0);
-    while blocks.len() < count as usize {
-        if bytes > BATCH_BYTES {
-            return Err(Missed::TooLarge(blocks.len() as u64));
+    backfill: Backfill,
+    planner: &mut Planner,
+    chunks: &[Chunk],
+) -> anyhow::Result<(Duration, Backfill)> {
+    let fetches = chunks
+        .iter()
+        .map(|chunk| fetch::chunk(&node.chain, &node.sources, chunk));
+    let mut arrived: Vec<Vec<Replacement>> = Vec::new();
+    for (index, (chunk, fetched)) in chunks.iter().zip(join_all(fetches).await).enumerate() {
+        match fetched {
+            Ok(blocks) if arrived.len() == index => {
+                planner.arrived(chunk, &blocks);
+                arrived.push(blocks);
+            }
+            Ok(_) => {}
+            Err(miss) => planner.missed(chunk, miss, Instant::now()),
         }
-        let next = Height(first.0 + blocks.len() as u64);
-        let left = count - blocks.len() as u32;
-        let more = repeat_declined(|| network.request_blocks(peer, next, left)).await;
-        let more = more.ok().filter(|more| !more.is_empty());
-        let more = more.ok_or(Missed::NoAnswer)?;
-        bytes += more.iter().map(SyncBlock::size).sum::<usize>();
-        blocks.extend(more);
     }
-    let mut receipts: Vec<Option<Bytes>> = Vec::with_capacity(blocks.len());
-    while let Some(block) = blocks.get(receipts.len()) {
-        if raw_transactions(&block.block).is_ok_and(|all| all.is_empty()) {
-            receipts.push(Some(Bytes::new()));
-            continue;
-        }
-        let next = Height(first.0 + receipts.len() as u64);
-        let left = count - receipts.len() as u32;
-        let more = repeat_declined(|| network.request_receipts(peer, next, left)).await;
-        let more = more.map_err(|_| Missed::NoAnswer)?;
-        bytes += more.iter().map(|receipts| receipts.len()).sum::<usize>();
-        // Revert data comes later, and may be many times as large.
-        for receipts in &more {
-            bytes += failed_count(receipts) * MAX_REVERT_BYTES;
-        }
-        match more.is_empty() {
-            true if needs_receipts => return Err(Missed::NoReceipts),
-            true => receipts.push(None),
-            false => receipts.extend(more.into_iter().map(Some)),
-        }
-        if bytes > BATCH_BYTES && count > 1 {
-            return Err(Missed::TooLarge(receipts.len() as u64));
-        }
-        tokio::time::sleep(REQUEST_PAUSE).await;
-    }
-    let whole = |(block, receipts): (SyncBlock, _)| Replacement {
-        block: block.block,
-        proof: block.proof,
-        receipts,
-        failures: None,
+    let started = Instant::now();
+    let add = move |backfill: &mut Backfill| {
+        let mut verified = arrived
+            .iter()
+            .map(|blocks| backfill.verify(blocks))
+            .enumerate();
+        let refused = verified.find_map(|(index, outcome)| Some((index, outcome.err()?)));
+        backfill.write()?;
+        Ok(refused)
     };
-    let mut blocks: Vec<Replacement> = blocks.into_iter().zip(receipts).map(whole).collect();
-    add_failures(&node.chain, network, peer, &mut blocks)
-        .await
-        .map_err(|_| Missed::NoAnswer)?;
-    Ok(blocks)
+    let (refused, backfill) = with(backfill, add).await?;
+    if let Some((index, error)) = refused {
+        let (chunk, StorageError::Repair { why, .. }) = (&chunks[index], &error) else {
+            return Err(error.into());
+        };
+        tracing::warn!(peer = %chunk.source, %error, "a peer sent blocks that are not from this chain");
+        // An honest peer may have got that signature from another one.
+        if !matches!(
+            why,
+            RepairFault::Certificate(CertificateError::BadSignature(_))
+        ) {
+            chunk.source.charge(Fault::InvalidBlock);
+        }
+        planner.missed(chunk, Miss::Wrong, Instant::now());
+    }
+    Ok((started.elapsed(), backfill))
+}
+
+/// Does some work of the backfill on a blocking thread.
+async fn with<T: Send + 'static>(
+    mut backfill: Backfill,
+    work: impl FnOnce(&mut Backfill) -> Result<T, StorageError> + Send + 'static,
+) -> anyhow::Result<(T, Backfill)> {
+    let done = tokio::task::spawn_blocking(move || Ok((work(&mut backfill)?, backfill)));
+    done.await.context("adding older blocks panicked")?
+}
+
+fn is_short_of_space(node: &Node) -> bool {
+    rustix::fs::statvfs(node.data.path()).is_ok_and(|disk| {
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        bytes(disk.f_bavail) < RESERVE_BYTES.min(bytes(disk.f_blocks) / RESERVE_PART)
+    })
+}
+
+/// Watches whether clients use the chain.
+struct Traffic {
+    head: Height,
+    busy_until: Instant,
+}
+
+impl Traffic {
+    fn of(node: &Node) -> Self {
+        Self {
+            head: node.chain.head().height(),
+            busy_until: Instant::now(),
+        }
+    }
+
+    fn load(&mut self, node: &Node) -> Load {
+        let (head, now) = (node.chain.head(), Instant::now());
+        let has_new_transactions = head.height() > self.head && head.header.gas_used > 0;
+        if has_new_transactions || node.txpool.stats().executable > 0 {
+            self.busy_until = now + BUSY_FOR;
+        }
+        self.head = head.height();
+        if now < self.busy_until {
+            Load::Busy
+        } else {
+            Load::Idle
+        }
+    }
 }

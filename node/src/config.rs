@@ -11,6 +11,7 @@ mod traces;
 use std::{
     net::{IpAddr, SocketAddr},
     num::NonZeroU8,
+    num::NonZeroU32,
     ops::RangeInclusive,
     path::PathBuf,
     time::Duration,
@@ -140,6 +141,9 @@ pub struct NodeArgs {
     #[arg(long, env = "SCRUB_INTERVAL", default_value = "24h")]
     #[arg(value_parser = value::time(INTERVALS))]
     scrub_interval: Duration,
+    /// Most old blocks per second that a node backfills. By default it is limited only while the chain is busy.
+    #[arg(long, env = "BACKFILL_RATE")]
+    backfill_rate: Option<NonZeroU32>,
     /// How a node that is far behind catches up: `full` executes every block, `snapshot` uses state sync and backfills
     /// the blocks, `auto` picks the faster one (always `full` on an archive node).
     #[arg(long, env = "SYNC", default_value = "auto", value_parser = value::choice(&SYNC_MODES))]
@@ -257,6 +261,8 @@ pub struct Config {
     pub consensus_timeout: Duration,
     /// Time between two checks of all blocks and the state store.
     pub scrub_interval: Duration,
+    /// Most old blocks per second that are backfilled.
+    pub backfill_rate: Option<NonZeroU32>,
     /// How a node that is far behind catches up.
     pub sync: SyncMode,
     /// A block that is known to be of the chain.
@@ -372,6 +378,7 @@ impl Service for NodeArgs {
             data_dir: self.data_dir,
             consensus_timeout: self.consensus_timeout,
             scrub_interval: self.scrub_interval,
+            backfill_rate: self.backfill_rate,
             sync: match (self.sync, state_history, self.history_blocks.0) {
                 // State sync would leave an archive without the earlier states.
                 (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,

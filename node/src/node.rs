@@ -9,7 +9,7 @@ use axolotl_chain::Chain;
 use axolotl_common::proposal::Motion;
 use axolotl_common::registry_api::ProposalReport;
 use axolotl_common::{
-    Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
+    BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{
         CatchUp, ChangeReport, DamageReport, LatencyReport, NodeSelfStatus, Notice, VoteReport,
     },
@@ -37,6 +37,8 @@ use crate::{
 
 /// How long repaired damage is reported. A repair takes moments, and the disk still needs attention.
 const DAMAGE_TTL: Duration = Duration::from_secs(3_600);
+/// Most ranges of unusable blocks in a heartbeat.
+const MAX_GAPS: usize = 32;
 
 /// The parts of a running node whose state is reported.
 pub(crate) struct Node {
@@ -52,6 +54,8 @@ pub(crate) struct Node {
     pub(crate) network: Network,
     pub(crate) engine: Engine,
     pub(crate) sync: sync::SyncHandle,
+    /// Where the node gets the blocks that it lacks.
+    pub(crate) sources: sync::Sources,
     /// Which epochs are known from the registry.
     pub(crate) trust: sync::Trust,
     /// Which blocks the node is to hold.
@@ -166,6 +170,14 @@ impl Node {
             .damage_found()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
         (block.is_some() || is_recent).then_some(DamageReport { block })
+    }
+
+    /// Returns the held blocks that are known to be damaged or to lack their receipts, and perhaps some between them.
+    pub(crate) fn gaps(&self) -> BlockRanges {
+        let damaged = BlockRanges::from_iter(self.chain.damaged().borrow().iter().copied());
+        damaged
+            .with(&self.chain.without_receipts())
+            .coarsened(MAX_GAPS)
     }
 
     /// Returns the planned records that wait for a block.

@@ -1,21 +1,28 @@
-//! Repairs damaged blocks as soon as they are noted: from the consensus log, or else from peers.
+//! Repairs damaged blocks as soon as they are noted: from the consensus log, or else from other sources. Restores lost receipts, too.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, Scrubbed, StorageError};
-use axolotl_common::{Height, PublicKey};
-use axolotl_engine::{engine::repair_from_log, sync::add_failures};
-use axolotl_network::{Fault, Network};
+use axolotl_common::{BlockRanges, Height};
+use axolotl_engine::{
+    engine::repair_from_log,
+    sync::{Source, Sources, add_failures},
+};
+use axolotl_network::Fault;
 use tokio::time::timeout;
 
 /// First and longest pause before the peers are asked again for a block that none of them gave.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(60));
+/// Interval at which the sources are asked for lost receipts.
+const RECEIPTS_INTERVAL: Duration = Duration::from_secs(5);
+/// Pause between two blocks whose receipts are asked for: a peer bans a node that exceeds its rate.
+const RECEIPTS_PAUSE: Duration = Duration::from_millis(25);
 
 /// Runs until the node ends, or its disk fails.
 pub(crate) async fn run(
     chain: Chain,
-    network: Network,
+    sources: Sources,
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
     let (mut damaged, mut pause) = (chain.damaged(), RETRY.0);
@@ -31,7 +38,7 @@ pub(crate) async fn run(
         for &height in &noted {
             // A noted block may have been pruned or fetched meanwhile.
             if is_damaged(&chain, height).await? {
-                from_peers(&chain, &network, height).await?;
+                from_sources(&chain, &sources, height).await?;
             }
         }
         // Only so many blocks are noted at a time, and a long stretch of damage continues beyond them.
@@ -53,6 +60,46 @@ pub(crate) async fn run(
     }
 }
 
+/// Fetches the receipts of blocks that were stored without them, once a source has them. Runs until the node ends, or its disk fails.
+pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::Result<()> {
+    loop {
+        tokio::time::sleep(RECEIPTS_INTERVAL).await;
+        let mut left = chain.without_receipts();
+        // Steps grow after each miss, so that a long stretch that no source has costs few requests.
+        let mut step = 1;
+        while !left.is_empty() {
+            let among = left.clone();
+            let found =
+                blocking(&chain, move |chain| chain.find_without_receipts(&among)).await??;
+            let Some(height) = found else {
+                break;
+            };
+            let offers = sources
+                .offers()
+                .into_iter()
+                .filter(|offer| offer.holds.contains(height));
+            let mut is_restored = false;
+            for source in offers.map(|offer| offer.source) {
+                let found = fetch(&chain, &sources, &source, height).await;
+                if let Some(found) = found.filter(|found| found.receipts.is_some()) {
+                    is_restored = offer(&chain, &*source, height, found).await?;
+                }
+                if is_restored {
+                    tracing::info!(%height, %source, "restored the receipts of a block");
+                    break;
+                }
+            }
+            step = if is_restored { 1 } else { 2 * step };
+            let asked = Height(height.0.saturating_sub(step / 4));
+            left = chain
+                .without_receipts()
+                .within(&left)
+                .without(&BlockRanges::of(asked, Height(u64::MAX)));
+            tokio::time::sleep(RECEIPTS_PAUSE).await;
+        }
+    }
+}
+
 async fn blocking<T: Send + 'static>(
     chain: &Chain,
     work: impl FnOnce(&Chain) -> T + Send + 'static,
@@ -69,62 +116,61 @@ async fn is_damaged(chain: &Chain, height: Height) -> anyhow::Result<bool> {
     Ok(read == Scrubbed::Damaged(height))
 }
 
-/// Asks each peer for a block, and prefers a copy with receipts.
-async fn from_peers(chain: &Chain, network: &Network, height: Height) -> anyhow::Result<()> {
+/// Asks each source for a block, and prefers a copy with receipts.
+async fn from_sources(chain: &Chain, sources: &Sources, height: Height) -> anyhow::Result<()> {
     let mut without_receipts = None;
-    for peer in network.connected() {
-        let Some(found) = fetch(chain, network, peer, height).await else {
+    // Also those that claim only newer blocks: every node has the blocks that begin epochs.
+    for source in sources.offers().into_iter().map(|offer| offer.source) {
+        let Some(found) = fetch(chain, sources, &source, height).await else {
             continue;
         };
         if found.receipts.is_none() {
-            without_receipts.get_or_insert((peer, found));
-        } else if offer(chain, network, peer, height, found).await? {
-            tracing::info!(%height, %peer, "a damaged block was replaced");
+            without_receipts.get_or_insert((source, found));
+        } else if offer(chain, &*source, height, found).await? {
+            tracing::info!(%height, peer = %source, "a damaged block was replaced");
             return Ok(());
         }
     }
-    if let Some((peer, found)) = without_receipts
-        && offer(chain, network, peer, height, found).await?
+    if let Some((source, found)) = without_receipts
+        && offer(chain, &*source, height, found).await?
     {
-        tracing::warn!(%height, %peer, "a damaged block was replaced, but no peer has its receipts");
+        tracing::warn!(%height, peer = %source, "a damaged block was replaced, but no peer has its receipts");
     }
     Ok(())
 }
 
 async fn fetch(
     chain: &Chain,
-    network: &Network,
-    peer: PublicKey,
+    sources: &Sources,
+    source: &Arc<dyn Source>,
     height: Height,
 ) -> Option<Replacement> {
-    let blocks = network.request_blocks(peer, height, 1).await;
-    let block = blocks.ok()?.pop()?;
-    let receipts = network.request_receipts(peer, height, 1).await;
+    let block = source.blocks(height, 1).await.ok()?.pop()?;
+    let receipts = source.receipts(height, 1).await;
     let mut found = Replacement {
         block: block.block,
         proof: block.proof,
         receipts: receipts.unwrap_or_default().pop(),
         failures: None,
     };
-    add_failures(chain, network, peer, std::slice::from_mut(&mut found))
+    add_failures(chain, sources, source, std::slice::from_mut(&mut found))
         .await
         .ok()?;
     Some(found)
 }
 
-/// Replaces the damaged block, unless the peer gave another one.
+/// Replaces the stored block, unless the source gave another one.
 async fn offer(
     chain: &Chain,
-    network: &Network,
-    peer: PublicKey,
+    source: &dyn Source,
     height: Height,
     found: Replacement,
 ) -> anyhow::Result<bool> {
     match blocking(chain, move |chain| chain.repair(height, &found)).await? {
         Ok(()) => Ok(true),
         Err(error @ StorageError::Repair { .. }) => {
-            tracing::warn!(%peer, %error, "a peer sent an invalid replacement for a damaged block");
-            network.report(peer, Fault::InvalidBlock);
+            tracing::warn!(peer = %source, %error, "a peer sent an invalid replacement for a damaged block");
+            source.charge(Fault::InvalidBlock);
             Ok(false)
         }
         // The block that began this epoch is noted now, and comes first in the next round.

@@ -20,7 +20,7 @@ use tokio::{sync::mpsc, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    runtime::{Change, Runtime, RuntimeError},
+    runtime::{Change, ReaderSpec, Runtime, RuntimeError},
     service::{Registry, ServiceError},
 };
 
@@ -30,6 +30,9 @@ const CHANGES_PER_PASS: usize = 64;
 /// How often the runtime is asked for nodes with outdated settings: the warning should clear soon after a restart, but each
 /// check inspects every node.
 const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the readers of kept data are checked.
+const READERS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reconciler's task.
 pub struct Reconciler {
@@ -88,8 +91,10 @@ impl Reconciler {
     pub async fn run(self) {
         // Side by side, so that a slow call about a volume never delays healing.
         let volumes = expand_volumes(self.registry.clone(), Arc::clone(&self.runtime), self.tick);
+        let readers = run_readers(self.registry.clone(), Arc::clone(&self.runtime));
         tokio::select! {
             () = self.reconcile() => {}
+            Err(error) = readers => tracing::debug!(%error, "the reconciler ends with the registry"),
             Err(error) = volumes => tracing::debug!(%error, "the reconciler ends with the registry"),
         }
     }
@@ -212,6 +217,8 @@ impl Reconciler {
             },
             Some(Command::Erase(node)) => match self.runtime.erase(&node).await {
                 Ok(()) => {
+                    // First, or a lack of space that has ended would cost the next data too.
+                    self.check().await?;
                     self.registry
                         .input(move |core, at| core.erased(at, &node))
                         .await
@@ -400,5 +407,43 @@ async fn expand_volumes(
         registry
             .note(move |core| core.note_unexpanded(faults))
             .await;
+    }
+}
+
+/// Keeps a reader running beside each node's data that may hold missing blocks.
+async fn run_readers(
+    registry: Registry,
+    runtime: Arc<dyn Runtime>,
+) -> Result<Infallible, ServiceError> {
+    let mut running: Vec<NodeId> = Vec::new();
+    loop {
+        sleep(READERS_INTERVAL).await;
+        let (wanted, release) = registry.wanted_readers().await?;
+        for node in running.iter().filter(|node| !wanted.contains(node)) {
+            if let Err(error) = runtime.remove_reader(node).await {
+                tracing::warn!(%node, %error, "cannot remove a reader; it exits by itself");
+            }
+        }
+        for node in wanted.iter().cloned() {
+            if !running.contains(&node) {
+                tracing::info!(%node, "reading the data of {node} for blocks that no running node holds");
+            }
+            let spec = ReaderSpec {
+                node,
+                token: registry.reader_token(),
+                release: release.clone(),
+            };
+            if let Err(error) = runtime.start_reader(&spec).await {
+                tracing::warn!(node = %spec.node, %error, "cannot read the data of {}", spec.node);
+                let (fault, now) = (
+                    Notice::new(error.fault.code(), &error.fault),
+                    registry.now(),
+                );
+                registry
+                    .note(move |core| core.reader_failed(now, spec.node, fault))
+                    .await;
+            }
+        }
+        running = wanted;
     }
 }

@@ -12,6 +12,7 @@
 mod backups;
 mod data;
 mod engine;
+mod history;
 mod lanes;
 mod lease_watch;
 mod operators;
@@ -543,12 +544,7 @@ impl Registry {
 
     /// Returns the plan for now.
     pub async fn plan(&self) -> Result<Plan, ServiceError> {
-        let is_short = self.is_short_of_space();
-        self.input(move |core, at| {
-            core.note_space(is_short);
-            core.plan(at)
-        })
-        .await
+        self.input(Core::plan).await
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.

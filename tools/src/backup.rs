@@ -9,6 +9,7 @@
 
 mod disown;
 pub(crate) mod follow;
+mod history;
 pub(crate) mod inspect;
 mod known;
 mod repair;

@@ -27,6 +27,7 @@ pub mod contract;
 pub mod doctor;
 mod files;
 pub mod health;
+mod history;
 pub mod keys;
 pub mod local;
 pub mod locate;

@@ -6,6 +6,7 @@ pub(crate) mod disk;
 mod dump;
 pub(crate) mod outline;
 pub(crate) mod restart;
+mod serve;
 pub(crate) mod stopped;
 pub(crate) mod volume;
 
@@ -33,6 +34,7 @@ use axolotl_client::{
 use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
+use axolotl_settings::Sources;
 use axolotl_storage::{
     Access, DataDir,
     data_dir::VolumeIdentity,
@@ -46,6 +48,7 @@ use self::stopped::StoppedNode;
 pub use self::{
     dump::DumpArgs,
     restart::{ApplyArgs, RestartCommand, SignArgs},
+    serve::ServeArgs,
     volume::VolumeArgs,
 };
 use crate::keys::{KeyPasswordArgs, check_data_dir};
@@ -80,6 +83,12 @@ pub enum SnapshotCommand {
   axolotl snapshot dump --data-dir /var/lib/axolotl state.jsonl
 All blocks are replayed to find addresses and storage slots, so none may be pruned.")]
     Dump(DumpArgs),
+    /// Give a running chain the old blocks that none of its nodes holds, from an old data directory or a snapshot.
+    #[command(after_help = "Examples:
+  axolotl snapshot serve /mnt/old-disk/axolotl
+  axolotl snapshot serve backup/chain.snapshot --registry https://registry:9443 --admin-token-file token
+The nodes verify every block. The command ends when they have all that this copy can give.")]
+    Serve(Box<ServeArgs>),
     /// Restart a chain from a snapshot with new validators, after losing all of the old ones.
     #[command(subcommand)]
     Restart(RestartCommand),
@@ -142,7 +151,7 @@ pub struct VerifyArgs {
 /// # Errors
 /// When there is no chain, the file is not good, or the disk fails; the message says what to do. Nothing half done is
 /// left then.
-pub fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         SnapshotCommand::Export(args) => export(&args)?,
         SnapshotCommand::Import(args) => import(&args)?,
@@ -156,6 +165,12 @@ pub fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
                 write_new(path, text.as_bytes(), 0o644)?;
             }
             print("is valid", &args.file, &contents, &args.output, &[])?;
+        }
+        SnapshotCommand::Serve(args) => {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
+            runtime.block_on(Box::pin(serve::run(*args, sources)))?;
         }
         SnapshotCommand::Dump(args) => dump::run(&args)?,
         SnapshotCommand::Restart(command) => restart::run(&command)?,

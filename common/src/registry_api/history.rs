@@ -3,7 +3,51 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ids::Height;
+use crate::{
+    BlockRanges, Origin,
+    ids::{Hash, Height, NodeId, ProcessId},
+};
+
+/// Path at which readers offer stored history and take requests.
+pub const HISTORY_OFFERS_PATH: &str = "/history/offers";
+/// Largest answer of a reader, bytes: more than the largest block.
+pub const MAX_HISTORY_ANSWER_BYTES: usize = 16 << 20;
+
+/// A reader of stored history: of the data of a stopped node, or of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryOffer {
+    /// The reader's process.
+    pub reader: ProcessId,
+    /// The node whose data it reads; absent for a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
+    /// The blocks that it holds with their receipts; absent while it cannot take requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holds: Option<BlockRanges>,
+}
+
+/// Answer to `POST /history/offers`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryWork {
+    /// Hash of the chain's genesis document.
+    pub genesis_hash: Hash,
+    /// Height of its genesis block.
+    pub origin: Origin,
+    /// The blocks that no running node holds; none if the registry has no use for this reader.
+    pub missing: BlockRanges,
+    /// A request of a node, unless none came in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<RelayedRequest>,
+}
+
+/// A request of a node to a reader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RelayedRequest {
+    /// Names it in `PUT /history/answers/{id}`.
+    pub id: ProcessId,
+    /// The request, hexadecimal. The registry does not read it.
+    pub data: String,
+}
 
 /// Which historical state a node has, in its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -52,4 +96,11 @@ impl DataBudget {
     pub fn excess(&self) -> u64 {
         self.used_bytes.saturating_sub(self.limit_bytes)
     }
+}
+
+/// `POST /history/loss`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryLoss {
+    /// The blocks whose loss the operator accepts, as the warning `history_missing` names them.
+    pub blocks: BlockRanges,
 }

@@ -1,23 +1,25 @@
 //! Adds the older blocks to a chain that began with the state of another node.
 //!
-//! They come downwards: the hash of each is in the block above it. Their proofs are verified all the same, since this node
-//! will hand them to others.
+//! They come downwards, and are proven by [their hashes](crate::ancestry).
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::ops::RangeInclusive;
 
 use alloy_primitives::B256;
-use axolotl_common::{BlockProof, Hash, Height, ValidatorSet};
-use axolotl_ledger::{Block, ChainSpec, Receipt, read_header};
-use axolotl_storage::state_store::{LogTerm, Pending};
+use axolotl_common::{BlockRanges, Height};
+use axolotl_ledger::read_header;
+use axolotl_storage::{
+    block_log::NewBlock,
+    state_store::{LogTerm, Pending, StateStore, StoreError},
+};
 
 use super::{
     Chain, Inner, Replacement, StorageError,
+    ancestry::{Ancestry, Certificates, Verified},
     error::RepairFault,
-    follow::{Follower, begins_epoch, has_body},
+    follow::{Follower, begins_epoch},
     lock,
     priority::at_low_priority,
 };
-use crate::epochs::is_signed;
 
 /// Blocks with records that are looked up at a time.
 const EPOCHS: usize = 512;
@@ -26,26 +28,6 @@ const EPOCHS: usize = 512;
 const OWN_BLOCKS: usize = 1_024;
 const OWN_BYTES: u64 = 32 << 20;
 
-/// Verifies blocks from newer ones downwards, however old they are.
-#[derive(Debug)]
-pub(super) struct Ancestry {
-    spec: Arc<ChainSpec>,
-    /// The validators of each epoch, with the first height that they governed, ascending.
-    sets: Vec<(Height, ValidatorSet)>,
-    /// Heights of the blocks that begin epochs: their proofs were verified when they were followed.
-    known: Vec<u64>,
-}
-
-/// A verified block.
-#[derive(Debug)]
-pub(super) struct Verified {
-    block: Block,
-    proof: BlockProof,
-    receipts: Option<Vec<Receipt>>,
-    /// The block log holds it already, with its receipts.
-    is_logged: bool,
-}
-
 /// Adds older blocks.
 #[derive(Debug)]
 pub struct Backfill {
@@ -53,109 +35,8 @@ pub struct Backfill {
     ancestry: Ancestry,
     /// Lowest block that the chain holds, and the hash of the one below it.
     oldest: (Height, B256),
-}
-
-impl Ancestry {
-    /// Begins at the genesis, where the follower stands.
-    pub(super) fn new(spec: Arc<ChainSpec>, follower: &Follower) -> Self {
-        let first = ValidatorSet::clone(&follower.tip().head.validators);
-        Self {
-            sets: vec![(spec.origin().first_block(), first)],
-            spec,
-            known: Vec::new(),
-        }
-    }
-
-    /// Notes the epoch that begins with the last block that was followed.
-    pub(super) fn note(&mut self, follower: &Follower) {
-        let head = &follower.tip().head;
-        let governed = head.previous_validators.as_ref();
-        let governed = governed.unwrap_or(&head.validators);
-        let last = self.sets.last().map(|(_, set)| set.epoch());
-        // The validators of a record between two blocks have decided the upper one, which carries it.
-        if head.certificate.is_some() && last != Some(governed.epoch()) {
-            let set = ValidatorSet::clone(governed);
-            self.sets.push((head.height(), set));
-        }
-        let set = ValidatorSet::clone(&head.validators);
-        self.sets.push((head.height().next(), set));
-        self.known.push(head.header.number);
-    }
-
-    /// Verifies blocks that end right below `oldest`, a height with the hash of the block below it, in the order of their
-    /// heights. Returns them with what `oldest` is then. `own` returns the proof that this node has of a block.
-    ///
-    /// # Errors
-    /// [`StorageError::Repair`] when one of them is not the block of this chain, or not proven.
-    pub(super) fn verify(
-        &self,
-        oldest: (Height, B256),
-        blocks: &[Replacement],
-        own: &dyn Fn(Height) -> Option<BlockProof>,
-    ) -> Result<(Vec<Verified>, (Height, B256)), StorageError> {
-        let (mut height, mut hash) = oldest;
-        let mut verified = Vec::with_capacity(blocks.len());
-        for given in blocks.iter().rev() {
-            height = Height(height.0.saturating_sub(1));
-            let one = self.verify_one((height, hash), given, own);
-            let one = one.map_err(|why| StorageError::Repair { height, why })?;
-            hash = one.block.header.parent_hash;
-            verified.push(one);
-        }
-        verified.reverse();
-        Ok((verified, (height, hash)))
-    }
-
-    fn verify_one(
-        &self,
-        (height, hash): (Height, B256),
-        given: &Replacement,
-        own: &dyn Fn(Height) -> Option<BlockProof>,
-    ) -> Result<Verified, RepairFault> {
-        let spec = &self.spec;
-        let block = Block::decode(&given.block, spec.chain.id, &|_| None)?;
-        let found = block.hash();
-        if found != hash || block.header.number != height.0 {
-            return Err(RepairFault::OtherBlock(found));
-        }
-        if !has_body(&block) {
-            return Err(RepairFault::OtherBody);
-        }
-        let is_known = self.known.binary_search(&height.0).is_ok();
-        let own = is_known.then(|| own(height)).flatten();
-        let is_verified = own.is_some();
-        let proof = own.unwrap_or_else(|| given.proof.clone());
-        if proof.block() != Some(Hash(found.0)) || proof.height() != height {
-            return Err(RepairFault::OtherProof);
-        }
-        if !is_verified {
-            self.check_proof(&proof, is_known)?;
-        }
-        let receipts = given.receipts_of(&block)?;
-        Ok(Verified {
-            block,
-            proof,
-            receipts,
-            is_logged: false,
-        })
-    }
-
-    /// Verifies the proof of a block whose hash is known.
-    fn check_proof(&self, proof: &BlockProof, begins_epoch: bool) -> Result<(), RepairFault> {
-        let (spec, height) = (&self.spec, proof.height());
-        let after = self.sets.partition_point(|(first, _)| *first <= height);
-        let set = after.checked_sub(1).and_then(|at| self.sets.get(at));
-        let (_, set) = set.ok_or(RepairFault::OtherProof)?;
-        let known = self.sets.iter().map(|(_, set)| set);
-        match proof {
-            BlockProof::Certificate(certificate) => Ok(certificate.verify(&spec.chain, set)?),
-            // Its place was checked when the epochs were followed.
-            BlockProof::Record(signed) if begins_epoch && is_signed(spec, set, known, signed) => {
-                Ok(())
-            }
-            BlockProof::Record(_) => Err(RepairFault::OtherProof),
-        }
-    }
+    /// The blocks right below it that are verified and not written yet, the newest first.
+    verified: Vec<Verified>,
 }
 
 impl Backfill {
@@ -164,11 +45,16 @@ impl Backfill {
     /// # Errors
     /// When a block cannot be read, or does not follow: the log is damaged then.
     pub fn new(chain: Chain) -> Result<Self, StorageError> {
+        Self::with(chain, Certificates::Sampled)
+    }
+
+    pub(super) fn with(chain: Chain, certificates: Certificates) -> Result<Self, StorageError> {
         let mut follower = Follower::new(chain.spec().clone());
-        let mut ancestry = Ancestry::new(chain.spec().clone(), &follower);
+        let mut ancestry = Ancestry::new(chain.spec().clone(), &follower, certificates)
+            .with_senders(chain.inner.layers.store().has_addresses());
         let base = chain.inner.layers.base();
         loop {
-            let after = ancestry.known.last().copied().unwrap_or(0);
+            let after = ancestry.last_noted().unwrap_or(0);
             let heights = base.epoch_blocks(after, EPOCHS)?;
             if heights.is_empty() {
                 break;
@@ -193,6 +79,7 @@ impl Backfill {
             oldest: (oldest, below),
             chain,
             ancestry,
+            verified: Vec::new(),
         })
     }
 
@@ -203,7 +90,7 @@ impl Backfill {
     /// When the disk fails.
     pub fn take_own(&mut self, floor: Height) -> Result<bool, StorageError> {
         let inner = &self.chain.inner;
-        let (mut own, mut bytes, mut lowest) = (Vec::new(), 0, self.oldest);
+        let (mut own, mut bytes, mut lowest) = (Vec::new(), 0, self.lowest());
         let floor = floor.max(self.chain.origin().first_block());
         while lowest.0 > floor && own.len() < OWN_BLOCKS && bytes < OWN_BYTES {
             let height = Height(lowest.0.0 - 1);
@@ -225,18 +112,16 @@ impl Backfill {
             let begins_epoch = begins_epoch(&stored.block.header, &proof);
             let is_logged = !(begins_epoch && transactions.is_empty());
             own.push(Verified {
+                bytes: (!is_logged).then(|| stored.block.encode().into()),
                 block: stored.block,
+                has_senders: true,
+                hash: stored.hash,
                 proof,
                 receipts: Some(stored.receipts),
-                is_logged,
             });
         }
-        own.reverse();
-        let taken = !own.is_empty() && inner.add_older((lowest.0, self.oldest.0), &own)?;
-        if taken {
-            self.oldest = lowest;
-        }
-        Ok(taken)
+        self.verified.append(&mut own);
+        self.write()
     }
 
     /// Returns the heights of the blocks to fetch next, at most so many, without those that [`Backfill::take_own`] may take in
@@ -257,20 +142,53 @@ impl Backfill {
         (last >= floor).then(|| own.map_or(lowest, |own| own + 1)..=last)
     }
 
-    /// Verifies blocks that end right below the oldest one, in the order of their heights, and adds them; does nothing when
-    /// the oldest block is another one since ([`Backfill::wanted`]).
+    /// Returns the lowest block that is held or verified, and the hash of the one below it.
+    fn lowest(&self) -> (Height, B256) {
+        self.verified.last().map_or(self.oldest, |lowest| {
+            let header = &lowest.block.header;
+            (Height(header.number), header.parent_hash)
+        })
+    }
+
+    /// Verifies blocks that end right below those that are held or verified, in the order of their heights. They wait in memory
+    /// for [`Backfill::write`], so that the blocks of several sources share its syncs.
     ///
     /// # Errors
     /// [`StorageError::Repair`] when one of them is not the block of this chain, or not proven; nothing is changed then.
-    pub fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
+    pub fn verify(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
         let inner = &self.chain.inner;
         let own = |height: Height| Some(inner.raw_block(height).ok()??.proof);
-        let verify = || self.ancestry.verify(self.oldest, blocks, &own);
-        let (verified, oldest) = at_low_priority(verify)??;
-        if inner.add_older((oldest.0, self.oldest.0), &verified)? {
-            self.oldest = oldest;
-        }
+        let verify = || self.ancestry.verify(self.lowest(), blocks, &own);
+        let (mut verified, _) = at_low_priority(verify)??;
+        self.verified.append(&mut verified);
         Ok(())
+    }
+
+    /// Adds the verified blocks to the chain. Returns `false` if there are none, or the oldest block is another one since
+    /// ([`Backfill::wanted`]).
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn write(&mut self) -> Result<bool, StorageError> {
+        let (lowest, mut blocks) = (self.lowest(), std::mem::take(&mut self.verified));
+        blocks.reverse();
+        let heights = (lowest.0, self.oldest.0);
+        let certificates = self.ancestry.certificates();
+        let is_added =
+            !blocks.is_empty() && self.chain.inner.add_older(heights, &blocks, certificates)?;
+        if is_added {
+            self.oldest = lowest;
+        }
+        Ok(is_added)
+    }
+
+    /// Verifies blocks and adds them.
+    ///
+    /// # Errors
+    /// As [`Backfill::verify`] and [`Backfill::write`].
+    pub fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
+        self.verify(blocks)?;
+        self.write().map(drop)
     }
 }
 
@@ -291,40 +209,69 @@ impl Inner {
         &self,
         (oldest, above): (Height, Height),
         blocks: &[Verified],
+        certificates: Certificates,
     ) -> Result<bool, StorageError> {
         self.check()?;
         let _oldest_moves = lock(&self.oldest_moves);
         if self.blocks.oldest() != above {
             return Ok(false);
         }
-        let (mut index, store) = (Pending::default(), self.layers.store());
+        // The marks come first: after a crash, these records are taken in as this node's own.
+        let marks = self.blocks.marks();
+        if certificates == Certificates::Sampled && blocks.iter().any(|one| one.bytes.is_some()) {
+            marks.note_unverified(above)?;
+        }
+        let without_receipts = blocks.iter().filter(|one| one.receipts.is_none());
+        let heights = without_receipts.map(|one| Height(one.block.header.number));
+        marks.note_without_receipts(&BlockRanges::from_iter(heights))?;
+
+        let mut index = Pending::default();
+        let has_addresses = self.layers.store().has_addresses();
         for one in blocks {
-            let (block, height) = (&one.block, one.block.header.number);
-            if !one.is_logged {
-                let receipts = one.receipts.as_deref();
-                self.log_block(block, &block.encode(), &one.proof, receipts)?;
-            }
-            let hash = block.hash();
+            let (transactions, height) = (&one.block.transactions, one.block.header.number);
             // A crash may have come between the entries and the note that the block is there.
-            if self.layers.block(&hash)? != Some(height) {
-                let logs = LogTerm::of_receipts(one.receipts.as_deref().unwrap_or_default());
-                index.index(hash, height, &block.transactions, &logs);
-                if store.has_addresses() {
-                    index.index_addresses(height, &block.transactions);
+            let is_indexed =
+                self.blocks.has(Height(height))? && self.layers.block(&one.hash)? == Some(height);
+            if let Some(bytes) = &one.bytes {
+                let known = transactions.iter().filter(|_| one.has_senders);
+                self.blocks.append(&NewBlock {
+                    height: Height(height),
+                    block: bytes,
+                    proof: &one.proof,
+                    receipts: one.receipts.as_deref(),
+                    senders: &Vec::from_iter(known.map(|tx| tx.sender())),
+                })?;
+            }
+            let logs = LogTerm::of_receipts(one.receipts.as_deref().unwrap_or_default());
+            if !is_indexed {
+                index.index(one.hash, height, transactions, &logs);
+                if has_addresses {
+                    index.index_addresses(height, transactions);
                 }
+            } else if !logs.is_empty() && marks.without_receipts().contains(Height(height)) {
+                self.write_store(|store| store.add_logs(height, &logs))?;
             }
             // A block that begins an epoch was there without receipts.
             lock(&self.cache).remove(height);
         }
         self.blocks.sync()?;
-        // The store has one writer at a time.
-        lock(&self.checkpointer).hurry();
-        at_low_priority(|| store.add_index(&index))??;
-        // A checkpoint under way takes its view afterwards, or has taken its place.
-        let order = self.layers.order_views();
-        self.layers.refresh(store.base()?.1);
-        drop(order);
+        self.write_store(|store| store.add_index(&index))?;
         self.blocks.set_oldest(oldest)?;
         Ok(true)
+    }
+
+    /// Adds to the store between two checkpoints; readers see the result when this returns.
+    pub(super) fn write_store(
+        &self,
+        write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
+    ) -> Result<(), StorageError> {
+        let store = self.layers.store();
+        // The store has one writer at a time.
+        lock(&self.checkpointer).hurry();
+        at_low_priority(|| write(&store))??;
+        // A checkpoint under way takes its view afterwards, or has taken its place.
+        let _order = self.layers.order_views();
+        self.layers.refresh(store.base()?.1);
+        Ok(())
     }
 }

@@ -32,9 +32,11 @@
 //! between blocks and are kept in a store of their own: see [`recovery`].
 
 mod addresses;
+mod ancestry;
 mod apply;
 mod backfill;
 mod cache;
+mod certificates;
 mod checkpoint;
 mod copy;
 mod cpu_budget;
@@ -61,6 +63,7 @@ mod rewind;
 mod scrub;
 mod serve;
 mod snapshot_file;
+pub mod stored;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -113,10 +116,10 @@ pub use reader::{BlockReader, LogPlace};
 pub use recovery::{Activated, RecordError, Staged};
 pub use repair::Replacement;
 pub use scrub::{Scrub, Scrubbed};
-pub use serve::{MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest};
+pub use serve::{MAX_FAILURE_BLOCKS, Requester, ServedBlock, SnapshotAnswer, SnapshotRequest};
 pub use snapshot_file::{
-    ExportProgress, SnapshotContents, SnapshotFileError, verify_epochs, verify_history,
-    verify_snapshot,
+    ExportProgress, SnapshotContents, SnapshotFileError, read_snapshot_blocks, verify_epochs,
+    verify_history, verify_snapshot,
 };
 pub use succession::EpochChange;
 pub use timelines::{Timeline, Timelines};
@@ -128,6 +131,7 @@ pub use axolotl_storage::state_store::{
 
 use self::{
     cache::BlockCache,
+    certificates::ProofCheck,
     checkpoint::Checkpointer,
     epochs::Tip,
     layers::Layers,
@@ -553,6 +557,30 @@ impl Chain {
     /// # Errors
     /// When the first is damaged or the log fails. A damaged block further on ends the answer.
     pub fn raw_blocks(
+        &self,
+        from: Height,
+        max_count: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<RawBlock>, StorageError> {
+        let mut blocks = self.unverified_blocks(from, max_count, max_bytes)?;
+        let mut proofs = ProofCheck::new(self);
+        let mut checked = blocks
+            .iter()
+            .map(|raw| proofs.check(&raw.block, &raw.proof))
+            .enumerate();
+        match checked.find_map(|(index, checked)| Some((index, checked.err()?))) {
+            Some((index, error)) if index == 0 || error.is_fatal() => return Err(error),
+            Some((index, _)) => blocks.truncate(index),
+            None => {}
+        }
+        Ok(blocks)
+    }
+
+    /// As [`Chain::raw_blocks`], for a peer that backfills: the certificates of backfilled blocks are not verified first.
+    ///
+    /// # Errors
+    /// As [`Chain::raw_blocks`].
+    pub fn unverified_blocks(
         &self,
         from: Height,
         max_count: usize,

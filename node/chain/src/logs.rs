@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use axolotl_common::Height;
+use axolotl_common::{BlockRanges, Height};
 use axolotl_storage::state_store::LogTerm;
 
 use super::{Chain, StorageError};
@@ -33,7 +33,15 @@ impl Chain {
             }
             common = Some(found);
         }
-        let found = common.into_iter().flatten();
-        Ok(found.map(Height).collect())
+        let mut found = common.unwrap_or_default();
+        // The index knows nothing of these, and a search must not pass over them silently.
+        let searched = BlockRanges::of(Height(*heights.start()), Height(*heights.end()));
+        let unknown = self.without_receipts().within(&searched);
+        if !unknown.is_empty() {
+            found.extend(unknown.iter().flatten());
+            found.sort_unstable();
+            found.dedup();
+        }
+        Ok(found.into_iter().map(Height).collect())
     }
 }

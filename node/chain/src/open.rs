@@ -526,10 +526,10 @@ fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordF
     Ok(Block::decode_with(record.block(), |_| Ok(transactions))?)
 }
 
-/// Returns the encoded transactions of a record, which must hold a sender for each.
+/// Returns the encoded transactions of a record, which must hold a sender for each or for none.
 pub(super) fn transactions_in(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
     let raw = raw_transactions(record.block()).map_err(BlockError::from)?;
-    if raw.len() != record.raw_senders().len() {
+    if ![0, raw.len()].contains(&record.raw_senders().len()) {
         return Err(RecordFault::Senders);
     }
     Ok(raw)

@@ -43,8 +43,11 @@ impl Chain {
         let Some(record) = self.inner.blocks.read(height)? else {
             return Ok(None);
         };
-        // Also true of a record without senders, which only decoding recovers.
-        let is_small = record.raw_senders().len() <= FEW_TRANSACTIONS;
+        let is_small = match record.raw_senders().len() {
+            // Decoding a backfilled block would recover every sender.
+            0 => !transactions_in(&record).is_ok_and(|all| !all.is_empty()),
+            senders => senders <= FEW_TRANSACTIONS,
+        };
         let is_whole = is_small || lock(&self.inner.cache).note_partial_read(height.0);
         if is_whole {
             let block = Arc::new(self.inner.decoded(&record)?);
@@ -193,7 +196,7 @@ impl BlockReader {
     }
 }
 
-/// A record with senders, whose header matches its height and proof.
+/// A record with transactions, whose header matches its height and proof.
 #[derive(Debug)]
 struct EncodedBlock {
     chain: Chain,
@@ -211,10 +214,13 @@ impl EncodedBlock {
 
     fn transaction(&self, index: usize) -> Result<Option<Tx>, RecordFault> {
         let all = transactions_in(&self.record)?;
-        let Some((raw, sender)) = all.get(index).zip(self.record.raw_senders().get(index)) else {
+        let Some(raw) = all.get(index) else {
             return Ok(None);
         };
-        let tx = Transaction::from_stored(raw, Address::new(*sender))?;
+        let tx = match self.record.raw_senders().get(index) {
+            Some(sender) => Transaction::from_stored(raw, Address::new(*sender))?,
+            None => Transaction::decode(raw, self.chain.spec().chain.id)?,
+        };
         Ok(Some(Arc::new(tx)))
     }
 

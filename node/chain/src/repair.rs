@@ -6,9 +6,9 @@
 use std::sync::{Arc, PoisonError};
 
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, Hash, Height, ValidatorSet};
+use axolotl_common::{BlockProof, BlockRanges, Hash, Height, ValidatorSet};
 use axolotl_ledger::{Block, Receipt, execution::reexecute_block, failures};
-use axolotl_storage::block_log::encode_receipts;
+use axolotl_storage::{block_log::encode_receipts, state_store::LogTerm};
 
 use super::{
     Chain, StorageError,
@@ -18,6 +18,9 @@ use super::{
     lock,
     write::receipts_of,
 };
+
+/// Most records that one search for a block without receipts reads.
+const SEARCHED_BLOCKS: usize = 4_096;
 
 /// A block as peers gave it, unchecked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +39,9 @@ impl Replacement {
     /// Reads and checks the receipts, and adds the failures if they fit.
     pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
         let mut receipts = receipts_of(block, self.receipts.as_ref())?;
+        if block.transactions.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
         if let (Some(receipts), Some(encoded)) = (&mut receipts, &self.failures) {
             failures::attach(receipts, encoded);
         }
@@ -141,6 +147,17 @@ impl Chain {
             .map_err(|why| StorageError::Repair { height, why })?;
         // Old blocks that are dropped meanwhile would take the damaged record along.
         let _oldest_stays = lock(&inner.oldest_moves);
+        let (marks, this) = (inner.blocks.marks(), BlockRanges::of(height, height));
+        // A record with a bad certificate has good receipts, perhaps the last ones.
+        let own = || inner.stored(height).ok()?.filter(|own| !own.receipts_lost);
+        let receipts = receipts.or_else(|| Some(own()?.receipts));
+        match receipts.as_deref().map(LogTerm::of_receipts) {
+            None => marks.note_without_receipts(&this)?,
+            Some(logs) if !logs.is_empty() && self.without_receipts().contains(height) => {
+                inner.write_store(|store| store.add_logs(height.0, &logs))?;
+            }
+            Some(_) => {}
+        }
         // Keeps the tip where it is, so that a checkpoint does not fall between record and index.
         let _tip_stays = inner
             .tip_lock
@@ -149,6 +166,9 @@ impl Chain {
         inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
         inner.blocks.sync()?;
         lock(&inner.cache).remove(height.0);
+        if receipts.is_some() {
+            marks.note_with_receipts(&this)?;
+        }
         let mut tip = inner.tip();
         if tip.head.height() == height {
             // Startup needs the head's certificate to notice a consensus log that has lost its tail too.
@@ -160,6 +180,40 @@ impl Chain {
             .damaged
             .send_if_modified(|known| known.remove(&height));
         Ok(())
+    }
+
+    /// Returns a superset of the held blocks that are known to lack their receipts.
+    pub fn without_receipts(&self) -> BlockRanges {
+        let held = BlockRanges::of(self.oldest_block(), self.head().height());
+        self.inner.blocks.marks().without_receipts().within(&held)
+    }
+
+    /// Returns the highest of these blocks that lacks its receipts, and unmarks those above it. Reads a bounded number of
+    /// records, so `None` may leave marked ones.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn find_without_receipts(
+        &self,
+        among: &BlockRanges,
+    ) -> Result<Option<Height>, StorageError> {
+        let (blocks, _oldest_stays) = (&self.inner.blocks, lock(&self.inner.oldest_moves));
+        let marked = self.without_receipts().within(among);
+        let heights = marked
+            .iter()
+            .flatten()
+            .rev()
+            .take(SEARCHED_BLOCKS)
+            .map(Height);
+        let is_whole = |height: &Height| {
+            blocks
+                .read(*height)
+                .is_ok_and(|record| !record.is_some_and(|record| record.lacks_receipts()))
+        };
+        let mut heights = heights.peekable();
+        let whole = std::iter::from_fn(|| heights.next_if(is_whole)).collect();
+        blocks.marks().note_with_receipts(&whole)?;
+        Ok(heights.next())
     }
 
     /// Whether the block log has lost the head's block, so that the checkpoint is above the log.

@@ -1,11 +1,13 @@
 //! Reads the block log through, and notes damaged blocks for their [repair](crate::repair).
 
 use alloy_primitives::B256;
-use axolotl_common::Height;
+use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::{Block, block::requests_hash, read_header};
 use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
-use super::{Chain, ScrubCursor, StorageError, lock, open::decode, write::damaged};
+use super::{
+    Chain, ScrubCursor, StorageError, certificates::ProofCheck, lock, open::decode, write::damaged,
+};
 
 /// A pass over the block log.
 #[derive(Clone, Debug)]
@@ -84,9 +86,14 @@ impl Scrub {
         let followed = match read.map_err(StorageError::from) {
             Ok(Some(record)) => {
                 let decoded = match is_noted {
-                    true => decode(self.chain.spec(), &record).map(drop),
+                    true => self.read_whole(&record),
                     false => Ok(()),
                 };
+                // Earlier releases stored such blocks without a mark.
+                if height >= self.chain.oldest_block() && record.lacks_receipts() {
+                    let marks = self.chain.inner.blocks.marks();
+                    marks.note_without_receipts(&BlockRanges::of(height, height))?;
+                }
                 let followed = decoded.and_then(|()| self.restore_records(&record));
                 followed.map(|()| record.size())
             }
@@ -112,6 +119,13 @@ impl Scrub {
     /// Passes over a damaged block.
     pub fn skip(&mut self) {
         self.next = self.next.next();
+    }
+
+    fn read_whole(&self, record: &BlockRecord) -> Result<(), StorageError> {
+        let proof = decode(self.chain.spec(), record)?.proof;
+        proof.map_or(Ok(()), |proof| {
+            ProofCheck::new(&self.chain).check(record.block(), &proof)
+        })
     }
 
     /// Restores a record that the store of records has lost.

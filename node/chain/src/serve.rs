@@ -22,7 +22,7 @@ use super::{Chain, Inner, RawBlock, StorageError, lock, priority::at_low_priorit
 const MAX_SERVED: usize = 8;
 /// A checkpoint is served for so long after it was last asked for: a node that was restarted goes on with its copy.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A checkpoint is served for no longer than this: 10 million accounts take some minutes.
+/// A checkpoint is served for no longer than this, unless an approved node is copying it: 10 million accounts take some minutes.
 const SERVED_MAX: Duration = Duration::from_secs(30 * 60);
 /// Blocks with records are sent until an answer has so many bytes, and one at least.
 const EPOCHS_BYTES: usize = 2 << 20;
@@ -122,35 +122,87 @@ struct View {
     base: Arc<Base>,
     since: Instant,
     used: Instant,
+    /// When an approved node last asked for it.
+    approved: Option<Instant>,
+}
+
+/// Who copies the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requester {
+    /// A node that has or may get a seat. Healing may wait for it, so it displaces others and has no time limit while it progresses.
+    Approved,
+    /// Any other peer.
+    Other,
+}
+
+impl View {
+    fn serve(&mut self, requester: Requester, now: Instant) -> Arc<Base> {
+        self.used = now;
+        if requester == Requester::Approved {
+            self.approved = Some(now);
+        }
+        Arc::clone(&self.base)
+    }
+
+    fn is_approved(&self, now: Instant) -> bool {
+        self.approved.is_some_and(|at| now - at < IDLE_TIMEOUT)
+    }
 }
 
 impl Served {
     /// Returns the view at a height, if it is still served.
-    fn at(&mut self, head: Height, now: Instant) -> Option<Arc<Base>> {
-        let mut views = self.0.iter_mut();
-        let view = views.find(|view| view.base.height() == head.0)?;
-        view.used = now;
-        Some(Arc::clone(&view.base))
+    pub(super) fn at(
+        &mut self,
+        head: Height,
+        requester: Requester,
+        now: Instant,
+    ) -> Option<Arc<Base>> {
+        Some(self.view(head)?.serve(requester, now))
+    }
+
+    /// As [`Self::at`], for the next part of a copy. That restarts the time limit of an approved node.
+    pub(super) fn advance(
+        &mut self,
+        head: Height,
+        requester: Requester,
+        now: Instant,
+    ) -> Option<Arc<Base>> {
+        let view = self.view(head)?;
+        if requester == Requester::Approved {
+            view.since = now;
+        }
+        Some(view.serve(requester, now))
+    }
+
+    fn view(&mut self, head: Height) -> Option<&mut View> {
+        self.0.iter_mut().find(|view| view.base.height() == head.0)
     }
 
     /// Returns the view of the last checkpoint for a node that begins, unless too many others are served.
-    fn begin(&mut self, newest: &Arc<Base>, now: Instant) -> Option<Arc<Base>> {
+    pub(super) fn begin(
+        &mut self,
+        newest: &Arc<Base>,
+        requester: Requester,
+        now: Instant,
+    ) -> Option<Arc<Base>> {
         self.expire(now);
-        let mut views = self.0.iter_mut();
-        if let Some(known) = views.find(|view| view.base.height() == newest.height()) {
+        if let Some(known) = self.view(Height(newest.height())) {
             // It costs nothing while it is the last one.
-            (known.since, known.used) = (now, now);
-            return Some(Arc::clone(&known.base));
+            known.since = now;
+            return Some(known.serve(requester, now));
         }
         if self.0.len() >= MAX_SERVED {
-            return None;
+            let displaced = self.0.iter().position(|view| !view.is_approved(now));
+            self.0
+                .remove(displaced.filter(|_| requester == Requester::Approved)?);
         }
         self.0.push(View {
             base: Arc::clone(newest),
             since: now,
             used: now,
+            approved: None,
         });
-        Some(Arc::clone(newest))
+        self.at(Height(newest.height()), requester, now)
     }
 
     /// Returns the lowest height whose state is served: who copies it needs the blocks above.
@@ -188,9 +240,10 @@ impl Chain {
     pub fn serve_snapshot(
         &self,
         request: &SnapshotRequest,
+        requester: Requester,
     ) -> Result<Option<SnapshotAnswer>, StorageError> {
         let now = Instant::now();
-        let at = |head: Height| lock(&self.inner.served).at(head, now);
+        let at = |head: Height| lock(&self.inner.served).advance(head, requester, now);
         match request {
             SnapshotRequest::Head(wanted) => {
                 let newest = self.inner.layers.base();
@@ -200,8 +253,8 @@ impl Chain {
                     return Ok(None);
                 }
                 let mut served = lock(&self.inner.served);
-                let known = wanted.and_then(|height| served.at(height, now));
-                let base = known.or_else(|| served.begin(&newest, now));
+                let known = wanted.and_then(|height| served.at(height, requester, now));
+                let base = known.or_else(|| served.begin(&newest, requester, now));
                 drop(served);
                 let Some(base) = base else {
                     return Ok(None);

@@ -35,12 +35,12 @@ use axolotl_storage::files::hint;
 
 use self::{
     check::{EpochCheck, Proven},
-    format::{Counts, Failures, OldBlock, RecordReader, VERSION},
+    format::{Counts, Failures, OldBlock, RecordReader, VERSION, with_failures},
     recorder::Recorder,
 };
 use super::{
     Backfill, Chain, CopyFault, EpochWalk, History, RawBlock, RepairFault, Replacement,
-    SnapshotAnswer, SnapshotRequest, StateCopy, StorageError,
+    SnapshotAnswer, SnapshotRequest, StateCopy, StorageError, ancestry::Certificates,
 };
 
 /// Why a file cannot be made, verified or imported.
@@ -214,7 +214,7 @@ impl TakeState for StateCopy {
     fn finish(self) -> Result<Backfill, CopyFault> {
         let chain = self.chain().clone();
         chain.adopt(self)?;
-        Ok(Backfill::new(chain)?)
+        Ok(Backfill::with(chain, Certificates::Verified)?)
     }
 }
 
@@ -293,14 +293,7 @@ fn copy(
             break;
         }
         counts.older_blocks += blocks.len() as u64;
-        let mut failures = source.failures()?;
-        let whole = |old: OldBlock| Replacement {
-            failures: failures.remove(&old.proof.height()),
-            block: old.block.into(),
-            proof: old.proof,
-            receipts: old.receipts.map(Into::into),
-        };
-        let blocks: Vec<Replacement> = blocks.into_iter().map(whole).collect();
+        let blocks = with_failures(blocks, source.failures()?);
         older.add(&blocks).map_err(|error| match error {
             StorageError::Repair { height, why } => {
                 SnapshotFileError::Unproven(StorageError::Repair { height, why }.into())
@@ -364,6 +357,50 @@ pub fn verify_history(
 ) -> Result<(SnapshotContents, History), SnapshotFileError> {
     let (contents, proven) = prove(spec, file)?;
     Ok((contents, History(proven.follower)))
+}
+
+/// Hands the blocks of a file to `take`, in runs from the newest down, until that returns `false`. Nothing is verified but checksums.
+///
+/// # Errors
+/// When the file is damaged, or of another chain.
+pub fn read_snapshot_blocks(
+    spec: &ChainSpec,
+    file: &mut dyn Read,
+    take: &mut dyn FnMut(Vec<Replacement>) -> bool,
+) -> Result<(), SnapshotFileError> {
+    let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let (head, failures, mut older) = source.skip_state()?;
+    let mut is_wanted = take(with_failures(vec![head], failures));
+    while is_wanted && !older.is_empty() {
+        is_wanted = take(with_failures(older, source.failures()?));
+        older = source.older()?;
+    }
+    Ok(())
+}
+
+/// A file whose older blocks are left unread.
+struct StateOnly<S>(S);
+
+impl<S: Source> Source for StateOnly<S> {
+    fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
+        self.0.ask(request)
+    }
+
+    fn receipts(&mut self, head: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
+        self.0.receipts(head)
+    }
+
+    fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+        Ok(Vec::new())
+    }
+
+    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
+        self.0.failures()
+    }
+
+    fn end(&mut self, _: Counts) -> Result<(), SnapshotFileError> {
+        Ok(())
+    }
 }
 
 fn prove(
@@ -438,5 +475,18 @@ impl Chain {
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut source = RecordReader::new(file, self.spec().genesis_hash_block())?;
         copy(&mut source, EpochWalk::new(self.clone()), &mut |_| {})
+    }
+
+    /// As [`Self::import_snapshot`], without the older blocks.
+    ///
+    /// # Errors
+    /// As [`Self::import_snapshot`].
+    pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
+        let source = RecordReader::new(file, self.spec().genesis_hash_block())?;
+        copy(
+            &mut StateOnly(source),
+            EpochWalk::new(self.clone()),
+            &mut |_| {},
+        )
     }
 }

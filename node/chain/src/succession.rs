@@ -81,11 +81,8 @@ impl Chain {
     /// Returns the certificate of the last block of an epoch that has ended, if this node has it.
     pub fn last_certificate(&self, epoch: Epoch) -> Option<CommitCertificate> {
         let height = self.successor(epoch).ok()??.height;
-        let raw = self.inner.raw_block(height).ok()??;
-        raw.proof
-            .certificate()
-            .filter(|last| last.epoch == epoch)
-            .cloned()
+        let last = self.certificate(height).ok()?;
+        last.filter(|last| last.epoch == epoch)
     }
 
     /// Returns the records that took force right below a block, in it, and by adopting it, in that order; and the block's time.

@@ -210,6 +210,9 @@ pub(crate) struct SyncRequest {
     pub(crate) snapshot: Option<ByteBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pool: Option<ByteBuf>,
+    /// The peer need not verify the certificates first. Earlier releases hold only verified ones, and ignore this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unverified: bool,
 }
 
 impl SyncRequest {
@@ -222,6 +225,7 @@ impl SyncRequest {
             receipts: false,
             snapshot: None,
             pool: None,
+            unverified: false,
         }
     }
 

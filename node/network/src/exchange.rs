@@ -195,6 +195,7 @@ impl Service {
                     let reply = BlocksReply { channel, commands };
                     self.parts.events.offer(match request.locked {
                         None if request.snapshot.is_some() => NetworkEvent::SnapshotWanted {
+                            from,
                             request: request.snapshot.unwrap_or_default().into_vec().into(),
                             reply,
                         },
@@ -215,6 +216,7 @@ impl Service {
                             from,
                             first: request.from,
                             count: request.count,
+                            unverified: request.unverified,
                             reply,
                         },
                     });

@@ -1,7 +1,7 @@
 //! The handle through which the rest of the node uses the network.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
     sync::Arc,
@@ -151,6 +151,8 @@ pub enum NetworkEvent {
         first: Height,
         /// Largest number of blocks, at most [`MAX_SYNC_BLOCKS`].
         count: u32,
+        /// Whether the peer accepts certificates that this node has not verified.
+        unverified: bool,
         /// The channel for the answer.
         reply: BlocksReply,
     },
@@ -172,6 +174,8 @@ pub enum NetworkEvent {
     },
     /// A peer copies the state.
     SnapshotWanted {
+        /// The peer.
+        from: PublicKey,
         /// The unchecked request.
         request: Bytes,
         /// The channel for the answer, with [`BlocksReply::send_items`].
@@ -241,6 +245,7 @@ pub(crate) enum Command {
         response: SyncResponse,
     },
     SetAllowed(BTreeMap<PublicKey, Vec<String>>),
+    SetOptional(BTreeSet<PublicKey>),
     Dial(Multiaddr),
     Report(PublicKey, Fault),
     Announce(PublicKey),
@@ -410,8 +415,33 @@ impl Network {
         from: Height,
         count: u32,
     ) -> Result<Vec<SyncBlock>, RequestError> {
-        let count = count.min(MAX_SYNC_BLOCKS as u32);
-        let request = SyncRequest::blocks(from, count);
+        self.blocks_of(peer, SyncRequest::blocks(from, count)).await
+    }
+
+    /// As [`Self::request_blocks`], for backfill: the peer may pass on certificates that it has not verified.
+    ///
+    /// # Errors
+    /// As [`Self::request_blocks`].
+    pub async fn request_old_blocks(
+        &self,
+        peer: PublicKey,
+        from: Height,
+        count: u32,
+    ) -> Result<Vec<SyncBlock>, RequestError> {
+        let request = SyncRequest {
+            unverified: true,
+            ..SyncRequest::blocks(from, count)
+        };
+        self.blocks_of(peer, request).await
+    }
+
+    async fn blocks_of(
+        &self,
+        peer: PublicKey,
+        request: SyncRequest,
+    ) -> Result<Vec<SyncBlock>, RequestError> {
+        let count = request.count.min(MAX_SYNC_BLOCKS as u32);
+        let request = SyncRequest { count, ..request };
         let response = self.request_sync(peer, request, SYNC_TIMEOUT).await?;
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
             self.report(peer, Fault::Garbage);
@@ -541,6 +571,13 @@ impl Network {
     pub async fn set_allowed(&self, peers: BTreeMap<PublicKey, Vec<String>>) {
         // An error means that the network has ended; its task handle reports that.
         let _ = self.commands.send(Command::SetAllowed(peers)).await;
+    }
+
+    /// Replaces the admitted peers that may be gone for good. They are no longer dialled after a few failed attempts in a row, and
+    /// can still connect.
+    pub async fn set_optional(&self, peers: BTreeSet<PublicKey>) {
+        // An error means that the network has ended; its task handle reports that.
+        let _ = self.commands.send(Command::SetOptional(peers)).await;
     }
 
     /// Dials an address, with or without `/p2p/…`. The peer that answers must be on the allow list.

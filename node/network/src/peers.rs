@@ -2,7 +2,7 @@
 //! jitter are arguments, and the service performs what is returned.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -22,6 +22,9 @@ use super::{
     },
     score::{Fault, Rate, Score},
 };
+
+/// Failed dials in a row after which a peer that may be gone for good is left to dial this node.
+const OPTIONAL_DIALS: u32 = 10;
 
 /// Kinds of traffic with a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,10 @@ struct Peer {
     /// Connections in a row that ended without a status.
     refusals: u32,
     dial_due: Instant,
+    /// Whether it may be gone for good.
+    is_optional: bool,
+    /// Failed dials in a row.
+    failed_dials: u32,
     score: Score,
     consensus: [Rate; 2],
     transactions: [Rate; 2],
@@ -97,6 +104,8 @@ impl Peer {
             backoff: Duration::ZERO,
             refusals: 0,
             dial_due: now,
+            is_optional: false,
+            failed_dials: 0,
             score: Score::default(),
             consensus: [
                 Rate::new(now, CONSENSUS_MESSAGES_PER_S),
@@ -212,6 +221,7 @@ impl Peers {
                 peer.dial_due = now;
                 peer.backoff = Duration::ZERO;
                 peer.refusals = 0;
+                peer.failed_dials = 0;
                 self.book_dirty = true;
             }
             peer.given = given;
@@ -227,6 +237,13 @@ impl Peers {
         });
         self.changed = true;
         (added, removed)
+    }
+
+    /// Replaces the peers that are dialled only [`OPTIONAL_DIALS`] times in a row.
+    pub(crate) fn set_optional(&mut self, keys: &BTreeSet<PublicKey>) {
+        for (key, peer) in &mut self.map {
+            peer.is_optional = keys.contains(key);
+        }
     }
 
     /// Returns whether the peer may connect now.
@@ -273,6 +290,7 @@ impl Peers {
                 && !peer.dialling
                 && peer.connections.is_empty()
                 && peer.dial_due <= now
+                && !(peer.is_optional && peer.failed_dials >= OPTIONAL_DIALS)
                 && !peer.score.banned(now);
             if due && dials.len() < MAX_DIALS_PER_TICK {
                 let addresses = peer.addresses();
@@ -291,6 +309,7 @@ impl Peers {
         let jitter = self.next_jitter();
         if let Some(peer) = self.map.get_mut(key) {
             peer.dialling = false;
+            peer.failed_dials = peer.failed_dials.saturating_add(1);
             back_off(peer, now, jitter);
         }
     }
@@ -315,6 +334,7 @@ impl Peers {
         peer.connections.push((id, now));
         peer.closed_at = None;
         peer.dialling = false;
+        peer.failed_dials = 0;
         if let Some(address) = address.and_then(|address| strip_peer(key, address)) {
             peer.good = Some(address);
         }

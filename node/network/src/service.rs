@@ -166,6 +166,7 @@ impl Service {
                 let _ = self.behaviour().sync.send_response(channel, response);
             }
             Command::SetAllowed(list) => self.set_allowed(&list),
+            Command::SetOptional(keys) => self.parts.peers.set_optional(&keys),
             Command::Dial(address) => self.dial(DialOpts::from(address), None),
             Command::Report(peer, fault) => self.charge(&peer, fault),
             Command::Announce(peer) => self.announce(&peer),

@@ -80,8 +80,11 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
 /// that are not there, and for one that a recovery or forced record adopted: the block above it carries
 /// that record.
 pub(super) fn commit_certificate(rpc: &RpcCall, block: BlockParam) -> Answer {
-    let stored = rpc.block(block)?;
-    rpc.json(&stored.and_then(|stored| stored.proof.as_ref()?.certificate().cloned()))
+    let certificate = match rpc.height(block)? {
+        Some(height) => rpc.certificate_at(height)?,
+        None => None,
+    };
+    rpc.json(&certificate)
 }
 
 /// The validators of the epoch that decides the next block.

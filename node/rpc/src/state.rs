@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256};
 use axolotl_chain::{BlockReader, Chain, StateUnavailable, StorageError, StoredBlock};
-use axolotl_common::Height;
+use axolotl_common::{CommitCertificate, Height};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
 
@@ -107,6 +107,18 @@ impl Rpc {
     /// As [`Self::block_at`], for a call that needs only parts of the block.
     pub(super) fn reader_at(&self, height: u64) -> Result<Option<BlockReader>, RpcError> {
         self.held(height, Chain::block_reader)
+    }
+
+    /// As [`Self::block_at`], for the verified certificate of the block.
+    pub(super) fn certificate_at(
+        &self,
+        height: u64,
+    ) -> Result<Option<CommitCertificate>, RpcError> {
+        let read = |chain: &Chain, height| match chain.block_reader(height)? {
+            Some(_) => chain.certificate(height).map(Some),
+            None => Ok(None),
+        };
+        Ok(self.held(height, read)?.flatten())
     }
 
     /// Reads a visible block; one that is damaged or was pruned is an error.

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use anyhow::Context;
 use axolotl_chain::Chain;
 use axolotl_common::{Member, PublicKey, ValidatorSet, recovery::Sets, registry_api::PeerEntry};
+use axolotl_engine::sync::SyncHandle;
 use axolotl_network::{Network, limits::MAX_ALLOWED_PEERS};
 use tokio::sync::watch;
 
@@ -24,6 +25,7 @@ const FORMER_MAX: usize = 256;
 pub(super) struct Admission {
     pub(super) chain: Chain,
     pub(super) network: Network,
+    pub(super) sync: SyncHandle,
     /// The last list of registered nodes; unchanged while the registry is unreachable.
     pub(super) registered: watch::Receiver<Registered>,
     /// Peers named by the configuration, with their addresses where known.
@@ -87,7 +89,17 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
                 .map_or(&[][..], |staged| &staged.draft.members);
             let sets = admission.chain.sets();
             list.retain(|key, _| !is_barred(key, &validators, &sets, drafted, &registered));
+            let seated = validators
+                .members()
+                .iter()
+                .chain(drafted)
+                .map(|member| member.public_key);
+            let named = admission.configured.iter().map(|entry| entry.public_key);
+            let needed: BTreeSet<_> = seated.chain(named).collect();
+            let optional = optional(&list, &needed, &registered);
+            admission.sync.set_approved(&needed | &registered.joining);
             admission.network.set_allowed(list).await;
+            admission.network.set_optional(optional).await;
         }
         tokio::select! {
             changed = heads.changed() => changed?,
@@ -99,6 +111,18 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
             () = tokio::time::sleep(INTERVAL) => dirty = true,
         }
     }
+}
+
+/// Returns the admitted keys that may be gone for good, such as replaced validators: no seat or setting needs them, and the
+/// registry does not hear them.
+fn optional(
+    admitted: &Addresses,
+    needed: &BTreeSet<PublicKey>,
+    registered: &Registered,
+) -> BTreeSet<PublicKey> {
+    let is_optional =
+        |key: &&PublicKey| !needed.contains(key) && !registered.hints.contains_key(key);
+    admitted.keys().filter(is_optional).copied().collect()
 }
 
 /// Returns whether a key is refused. `sets` are those of the last epochs.

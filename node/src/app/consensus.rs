@@ -6,7 +6,7 @@ use anyhow::Context;
 use axolotl_common::Mandate;
 use axolotl_engine::{
     engine::{Engine, EngineError, EngineParts, StatusBook, StatusFacts},
-    sync::{self, Copier, SyncHandle, Trust},
+    sync::{self, Copier, Sources, SyncHandle, Trust},
     transactions::{self, Readmission, Transactions},
 };
 use axolotl_network::{Network, NetworkConfig};
@@ -36,6 +36,7 @@ pub(super) struct Consensus {
     pub(super) engine: Engine,
     pub(super) transactions: Transactions,
     pub(super) sync: SyncHandle,
+    pub(super) sources: Sources,
     pub(super) trust: Trust,
     pub(super) meters: Meters,
     engine_end: oneshot::Receiver<Result<(), EngineError>>,
@@ -104,7 +105,8 @@ impl Consensus {
             mode: config.sync,
             trust: trust.clone(),
         };
-        let sync = start_sync(&network, copier, shutdown.clone(), &mut tasks);
+        let sources = Sources::new(network.clone());
+        let sync = start_sync(sources.clone(), copier, shutdown.clone(), &mut tasks);
         let dispatch = events::Dispatch {
             engine: engine.clone(),
             transactions: transactions.clone(),
@@ -118,6 +120,7 @@ impl Consensus {
             engine,
             transactions,
             sync,
+            sources,
             trust,
             meters,
             engine_end,
@@ -208,7 +211,7 @@ fn start_gossip(
 }
 
 fn start_sync(
-    network: &Network,
+    sources: Sources,
     copier: Copier,
     shutdown: CancellationToken,
     tasks: &mut Tasks,
@@ -218,13 +221,7 @@ fn start_sync(
         chain: chain.clone(),
         engine: engine.clone(),
     });
-    let (sync, task) = sync::start(
-        network.clone(),
-        synced.clone(),
-        synced,
-        Some(copier),
-        shutdown,
-    );
+    let (sync, task) = sync::start(sources, synced.clone(), synced, Some(copier), shutdown);
     tasks.spawn(async { Ok(task.await.context("sync failed")??) });
     tasks.spawn(events::follow(chain, engine, sync.clone()));
     sync

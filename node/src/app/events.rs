@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use alloy_primitives::Bytes;
 use anyhow::bail;
-use axolotl_chain::Chain;
+use axolotl_chain::{Chain, RawBlock, Requester, StorageError};
 use axolotl_common::{Hash, Height, recovery::SealNote};
 use axolotl_consensus::{SignedVote, Testimony};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
@@ -84,16 +84,21 @@ impl Dispatch {
             NetworkEvent::BlocksWanted {
                 first,
                 count,
+                unverified,
                 reply,
                 ..
-            } => self.sync.serve(first, count, reply),
+            } => self.sync.serve(first, count, unverified, reply),
             NetworkEvent::ReceiptsWanted {
                 first,
                 count,
                 reply,
             } => self.sync.serve_receipts(first, count, reply),
-            NetworkEvent::SnapshotWanted { request, reply } => {
-                self.sync.serve_snapshot(request, reply);
+            NetworkEvent::SnapshotWanted {
+                from,
+                request,
+                reply,
+            } => {
+                self.sync.serve_snapshot(&from, request, reply);
             }
             NetworkEvent::PoolWanted { request, reply } => {
                 pool_sync::serve(&self.transactions, &request, reply);
@@ -136,26 +141,27 @@ impl Applier for SyncedChain {
     }
 }
 
+/// Returns blocks as they are sent to a peer.
+fn for_peer(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> Vec<SyncBlock> {
+    let blocks = read.unwrap_or_else(|error| {
+        tracing::warn!(%first, %error, "cannot read the blocks that a peer requested");
+        Vec::new()
+    });
+    let sent = |raw: RawBlock| SyncBlock {
+        records: raw.records.into_iter().map(Arc::unwrap_or_clone).collect(),
+        block: raw.block,
+        proof: raw.proof,
+    };
+    blocks.into_iter().map(sent).collect()
+}
+
 impl BlockSource for SyncedChain {
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
-        match self.chain.raw_blocks(first, count, max_bytes) {
-            Ok(blocks) => blocks
-                .into_iter()
-                .map(|raw| SyncBlock {
-                    records: raw
-                        .records
-                        .iter()
-                        .map(|record| (**record).clone())
-                        .collect(),
-                    block: raw.block,
-                    proof: raw.proof,
-                })
-                .collect(),
-            Err(error) => {
-                tracing::warn!(%first, %error, "cannot read the blocks that a peer requested");
-                Vec::new()
-            }
-        }
+        for_peer(first, self.chain.raw_blocks(first, count, max_bytes))
+    }
+
+    fn old_blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
+        for_peer(first, self.chain.unverified_blocks(first, count, max_bytes))
     }
 
     fn receipts(&self, height: Height) -> Option<Bytes> {
@@ -165,8 +171,8 @@ impl BlockSource for SyncedChain {
         })
     }
 
-    fn snapshot(&self, request: &[u8]) -> Option<Bytes> {
-        serve_snapshot(&self.chain, request)
+    fn snapshot(&self, request: &[u8], requester: Requester) -> Option<Bytes> {
+        serve_snapshot(&self.chain, request, requester)
     }
 }
 

@@ -91,7 +91,7 @@ impl Services {
         tasks.spawn(vote_paths::run(node()));
         tasks.spawn(hang::run(node()));
         tasks.spawn(progress::run(chain.clone(), node().progress.clone()));
-        tasks.spawn(backfill::run(node()));
+        tasks.spawn(backfill::run(node(), config.backfill_rate));
         tasks.spawn(state::build_missing(
             node(),
             Arc::clone(data),
@@ -100,8 +100,12 @@ impl Services {
         tasks.spawn(prune::run(node(), history_requests));
         tasks.spawn(repair::run(
             chain.clone(),
-            consensus.network.clone(),
+            consensus.sources.clone(),
             data.consensus_dir(),
+        ));
+        tasks.spawn(repair::restore_receipts(
+            chain.clone(),
+            consensus.sources.clone(),
         ));
         tasks.spawn(scrub::run(
             chain.clone(),
@@ -131,6 +135,7 @@ impl Services {
         self.tasks.spawn(admission::run(Admission {
             chain: storage.chain.clone(),
             network: self.node.network.clone(),
+            sync: self.node.sync.clone(),
             registered: peers.subscribe(),
             configured: admission::configured(config)?,
         }));
@@ -219,6 +224,7 @@ fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: 
         network: consensus.network.clone(),
         engine: consensus.engine.clone(),
         sync: consensus.sync.clone(),
+        sources: consensus.sources.clone(),
         trust: consensus.trust.clone(),
         history,
         keeps_all_state: config.lookups.is_archive(),

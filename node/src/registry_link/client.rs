@@ -7,14 +7,15 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use alloy_primitives::hex;
 use axolotl_common::{
-    KeyPair, NodeId, PublicKey,
+    KeyPair, NodeId, ProcessId, PublicKey,
     genesis::{GenesisDocument, GenesisError},
     json,
     registry_api::{
         ConsensusFailure, ControlAnswer, DiscoverResponse, HealthResponse, Heartbeat,
-        MembershipResponse, Notice, PlanResponse, Problem, RegisterRequest, RegisterResponse,
-        control_path, problem,
+        MAX_HISTORY_ANSWER_BYTES, MembershipResponse, Notice, PlanResponse, Problem,
+        RegisterRequest, RegisterResponse, control_path, problem,
     },
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
@@ -34,6 +35,8 @@ use zeroize::Zeroizing;
 
 /// A call, connecting included, must be answered in this time.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the head and for the body of a relayed answer, which may have megabytes.
+const READER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Largest answer that is read, bytes: a genesis document with many accounts.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 
@@ -282,6 +285,26 @@ impl RegistryClient {
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self.0.urls.send(call.retry, CALL_TIMEOUT, request).await?;
         refused(response).await
+    }
+
+    /// Passes a request to a reader of stored history, and returns its answer. Not counted, like [`Self::open`].
+    pub(super) async fn ask_reader(
+        &self,
+        reader: ProcessId,
+        request: &[u8],
+    ) -> Result<Vec<u8>, CallError> {
+        let path = format!("/history/readers/{reader}?request={}", hex::encode(request));
+        let call = Call::get(&path);
+        let request = |url: &str| self.request(url, &call, &mut 0);
+        let (_, response) = self
+            .0
+            .urls
+            .send(call.retry, READER_TIMEOUT, request)
+            .await?;
+        let answer = body(refused(response).await?, MAX_HISTORY_ANSWER_BYTES);
+        tokio::time::timeout(READER_TIMEOUT, answer)
+            .await
+            .map_err(|_| CallError::Late)?
     }
 
     async fn post<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, CallError> {

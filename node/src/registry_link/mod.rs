@@ -17,6 +17,7 @@
 //! | [`control`] | reads directives from a stream, and checks them |
 //! | [`directives`] | executes directives |
 //! | [`peers`] | the signed list of admitted nodes |
+//! | [`readers`] | stored history, which the registry relays |
 
 pub mod authority;
 pub mod client;
@@ -28,6 +29,7 @@ mod end;
 mod loading;
 pub(crate) mod peers;
 pub mod presence;
+mod readers;
 pub(crate) mod registration;
 pub(crate) mod reports;
 

@@ -47,6 +47,8 @@ pub(crate) struct Registered {
     pub(crate) hints: Addresses,
     /// Keys that the registry has barred.
     pub(crate) barred: BTreeSet<PublicKey>,
+    /// Nodes whose state sync comes first. Unsigned, like the hints.
+    pub(crate) joining: BTreeSet<PublicKey>,
 }
 
 /// Why the stored list is not used.
@@ -87,6 +89,7 @@ impl PeerList {
                 .map(|signed| admitted(&signed))
                 .unwrap_or_default(),
             hints: Addresses::new(),
+            joining: BTreeSet::new(),
         };
         Self {
             data,
@@ -137,6 +140,16 @@ impl PeerList {
             (registered.admitted, registered.barred) = (next.admitted, next.barred);
         });
         Ok(())
+    }
+
+    /// Replaces the nodes whose state sync comes first.
+    pub(crate) fn note_joining(&self, keys: &[PublicKey]) {
+        let joining: BTreeSet<_> = keys.iter().take(MAX_LISTED_PEERS).copied().collect();
+        self.registered.send_if_modified(|registered| {
+            let changed = registered.joining != joining;
+            registered.joining = joining;
+            changed
+        });
     }
 
     /// Replaces the unsigned addresses.

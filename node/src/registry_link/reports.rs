@@ -23,6 +23,7 @@ use super::{
     control::{self, DirectiveContext, LastDirective},
     directives::{DIRECTIVE_RECORD, Servant},
     peers::PeerList,
+    readers,
 };
 use crate::{node::Node, tasks::Tasks, ticks};
 
@@ -95,7 +96,9 @@ impl RegistryLink {
         });
         tasks.spawn(listen(
             received,
+            this.client.clone(),
             Arc::clone(&report.node),
+            Arc::clone(&report.peers),
             ends,
             Arc::clone(&prompt),
         ));
@@ -190,6 +193,9 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         seq,
         height: status.height,
         oldest: node.chain.oldest_block(),
+        floor: Some(node.floor()),
+        // Read after `oldest`: backfill marks blocks before it counts them as held.
+        gaps: node.gaps(),
         epoch: head.validators.epoch(),
         record: Some(head.validators.record_hash()),
         leader: status.leader,
@@ -222,6 +228,7 @@ struct Reported {
     voting: bool,
     unfit: bool,
     is_damaged: bool,
+    lacks_history: bool,
     is_halted: bool,
     sealed: Option<Epoch>,
     syncing: bool,
@@ -244,6 +251,7 @@ impl Reported {
             voting: status.voting,
             unfit: status.unfit.is_some(),
             is_damaged: status.damaged_blocks > 0,
+            lacks_history: node.lacks_history(),
             is_halted: status.halted.is_some(),
             sealed: status.sealed,
             syncing: is_behind(node, status.syncing, status.height),
@@ -302,7 +310,9 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
 /// Passes the registry's answers on, and looks up the certificates that it wants with the next heartbeat.
 async fn listen(
     mut received: mpsc::Receiver<PresenceUpdate>,
+    client: RegistryClient,
     node: Arc<Node>,
+    peers: Arc<PeerList>,
     ends: watch::Sender<Vec<CommitCertificate>>,
     prompt: Arc<Notify>,
 ) -> anyhow::Result<()> {
@@ -322,6 +332,9 @@ async fn listen(
             PresenceUpdate::Answered(health) => {
                 node.engine
                     .proofs_seen(health.proofs.with_highest(health.certificate));
+                node.sources
+                    .set_stored(readers::offers(&client, health.readers));
+                peers.note_joining(&health.joining);
                 if !health.held {
                     node.engine.release();
                 }

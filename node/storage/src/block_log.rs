@@ -1,7 +1,7 @@
 //! The block log: every final block with its proof and its receipts.
 //!
 //! A record holds the block's bytes, the proof that it is final, the receipts, and the
-//! transactions' senders, so that reading a block back recovers no signature. Beside the log lies an
+//! transactions' senders, so that reading a block back recovers no signature; a backfilled block may lack the senders. Beside the log lies an
 //! index from height to position, 8 bytes a block, read with `pread`; it is derived data, synced at
 //! each checkpoint and rebuilt from the log where it is missing.
 //!
@@ -18,6 +18,7 @@
 
 mod failures;
 mod heights;
+mod marks;
 
 use std::{
     io,
@@ -28,16 +29,21 @@ use std::{
 use alloy_consensus::Header;
 use alloy_primitives::Address;
 use alloy_rlp::{Decodable, Header as RlpHeader};
-use axolotl_common::{BlockProof, Height, Origin, legacy, limits::BLOCK_RECORD_PREFIX_BYTES};
+use axolotl_common::{
+    BlockProof, Height, Origin, certificate::CertificateError, legacy,
+    limits::BLOCK_RECORD_PREFIX_BYTES,
+};
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
 
 use self::heights::HeightIndex;
+pub use self::marks::Marks;
 use super::{
     Access,
     files::FileError,
     record_log::{Item, LogError, LogOptions, LogReader, RecordLog, Stretch},
 };
 
+const INDEX_FILE: &str = "heights.idx";
 const SEGMENT_BYTES: u64 = 256 << 20;
 const VERSION: u8 = 2;
 const PREFIX_BYTES: usize = BLOCK_RECORD_PREFIX_BYTES;
@@ -98,6 +104,9 @@ pub enum RecordFault {
     /// The proof cannot be decoded.
     #[error("proof: {0}")]
     Proof(Arc<io::Error>),
+    /// The certificate, which backfill stored unverified, is invalid.
+    #[error("certificate: {0}")]
+    Certificate(CertificateError),
     /// The receipts end too early.
     #[error("receipts: truncated")]
     ReceiptsCut,
@@ -222,6 +231,11 @@ impl BlockRecord {
             .map(|length| &self.payload[from..from + length])
     }
 
+    /// Returns whether the block has transactions, and the record lacks their receipts.
+    pub fn lacks_receipts(&self) -> bool {
+        self.receipts.is_none() && !raw_transactions(self.block()).is_ok_and(|all| all.is_empty())
+    }
+
     /// Bytes of the record.
     pub fn size(&self) -> usize {
         self.payload.len()
@@ -339,6 +353,7 @@ pub struct BlockLog {
     log: Mutex<RecordLog>,
     reader: LogReader,
     index: HeightIndex,
+    marks: Marks,
 }
 
 impl BlockLog {
@@ -355,7 +370,7 @@ impl BlockLog {
         position: u64,
     ) -> Result<(Self, BlockLogReport), LogError> {
         options.access.create_dir(dir)?;
-        let index = HeightIndex::open(&dir.join("heights.idx"), origin, options.access)?;
+        let index = HeightIndex::open(&dir.join(INDEX_FILE), origin, options.access)?;
         let indexed = checkpoint == origin.height() || index.get(checkpoint)?.is_some();
         let (from, scan_from) = if indexed {
             (checkpoint, position)
@@ -403,12 +418,61 @@ impl BlockLog {
             missing,
             rebuilt: !indexed,
         };
-        let log = Self {
+        Ok((Self::new(dir, options.access, log, index)?, report))
+    }
+
+    /// Opens the log of a stopped node without its state store, and changes no file. Only the last segment is scanned, unless the
+    /// index is lost.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn inspect(dir: &Path, origin: Origin) -> Result<Self, LogError> {
+        let access = Access::ReadOnly;
+        let index = HeightIndex::open(&dir.join(INDEX_FILE), origin, access)?;
+        let is_indexed = index.top() > origin.height();
+        let scan_from = if is_indexed { u64::MAX } else { 0 };
+        let options = LogOptions {
+            access,
+            ..BLOCK_LOG_OPTIONS
+        };
+        let mut failed = None;
+        let (log, _) = RecordLog::open(dir, options, scan_from, &mut |record| {
+            if let Ok(block) = BlockRecord::parse(record.payload) {
+                let set = index.set(block.height, record.position);
+                failed = failed.take().or(set.err());
+            }
+        })?;
+        match failed {
+            Some(error) => Err(error.into()),
+            None => Self::new(dir, access, log, index),
+        }
+    }
+
+    fn new(
+        dir: &Path,
+        access: Access,
+        log: RecordLog,
+        index: HeightIndex,
+    ) -> Result<Self, LogError> {
+        Ok(Self {
+            marks: Marks::open(dir, access, index.top())?,
             reader: log.reader(),
             log: Mutex::new(log),
             index,
-        };
-        Ok((log, report))
+        })
+    }
+
+    /// Returns what is known about the records beside their content.
+    pub fn marks(&self) -> &Marks {
+        &self.marks
+    }
+
+    /// Returns whether a record of this height was ever written, without reading it.
+    ///
+    /// # Errors
+    /// When the index cannot be read.
+    pub fn has(&self, height: Height) -> Result<bool, LogError> {
+        Ok(self.index.get(height)?.is_some())
     }
 
     /// Lowest height from which on every block is kept; the chain's first block when none was dropped.

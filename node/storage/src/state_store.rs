@@ -472,6 +472,20 @@ impl StateStore {
         add().map_err(|source: redb::Error| self.file.failed(source))
     }
 
+    /// Indexes the logs of a block whose receipts arrived late; durable when this returns.
+    ///
+    /// # Errors
+    /// When the store fails; nothing is written then.
+    pub fn add_logs(&self, height: u64, terms: &BTreeSet<LogTerm>) -> Result<(), StoreError> {
+        let add = || {
+            let mut write = self.database.begin_write()?;
+            write.set_quick_repair(true);
+            logs::add_late(&write, height, terms)?;
+            Ok(write.commit()?)
+        };
+        add().map_err(|source: redb::Error| self.file.failed(source))
+    }
+
     /// Adds a part of another node's state to a store without a checkpoint, and notes how far the copy has come; durable
     /// when this returns.
     ///

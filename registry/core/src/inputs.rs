@@ -1,17 +1,18 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
 use axolotl_common::{
-    Appointment, Authority, Epoch, ForkChange, Hash, Member, NodeId, PublicKey, Signature,
+    Appointment, Authority, BlockRanges, Epoch, ForkChange, Hash, Member, NodeId, PublicKey,
+    Signature,
     genesis::GenesisError,
     params::ParamsRequest,
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
         ArchiveProgress, ArchiveReceipt, BackupSource, BackupSuccess, BeginMaintenance, Coded,
         ConsensusFailure, ControlAnswer, DiscoverResponse, DisownRequest, EndMaintenance,
-        EndorsementRequest, Event, HealthResponse, Heartbeat, IncidentsResponse, KnownArchive,
-        MembershipResponse, Notice, OwnerChange, PlanResponse, RecoverRequest, RegisterRequest,
-        RegisterResponse, SampleRange, SamplesResponse, SignedDirective, StatusResponse,
-        TokensResponse, UpgradeRequest,
+        EndorsementRequest, Event, HealthResponse, Heartbeat, HistoryOffer, HistoryWork,
+        IncidentsResponse, KnownArchive, MembershipResponse, Notice, OwnerChange, PlanResponse,
+        RecoverRequest, RegisterRequest, RegisterResponse, SampleRange, SamplesResponse,
+        SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
     },
     tokens::TokenId,
 };
@@ -22,7 +23,7 @@ use crate::{
     features::{
         backups::{self, sources, types::StoredBackup},
         health::{conditions, damage, deployment, readiness::Deployment, view, warnings},
-        history::{self, disks, expiry, types::KeptStep, volumes},
+        history::{self, disks, expiry, restoration, types::KeptStep, volumes},
         incidents::monitor::Monitor,
         maintenance::{checks::ZoneCheck, requests, view as maintenance_view},
         scaling,
@@ -321,9 +322,16 @@ impl Core {
         beat: Heartbeat,
     ) -> Outcome<Result<HealthResponse, CallError>> {
         self.turn(at, |core, out| {
-            let health = core.registrar(out).heartbeat(signed, beat)?;
+            let mut health = core.registrar(out).heartbeat(signed, beat)?;
             core.monitor.heard(&core.cluster.kernel, &signed.key, at);
-            history::review(&mut core.cluster.kernel, &core.recovery, &signed.key, out);
+            health.readers = restoration::heard(&mut core.cluster, &signed.key, out);
+            history::review(
+                &mut core.cluster.kernel,
+                &core.recovery,
+                &signed.key,
+                &health.readers,
+                out,
+            );
             Ok(health)
         })
     }
@@ -619,6 +627,8 @@ impl Core {
                 .filter(|one| !maintenance_view::explains_disk(&core.cluster.kernel, one))
                 .map(Notice::from),
             );
+            let copies = history::warnings::warnings(&core.cluster, at.now);
+            warnings.extend(copies.iter().map(Notice::from));
             let backups = core
                 .cluster
                 .backups
@@ -761,9 +771,41 @@ impl Core {
         self.turn(at, |core, out| core.cluster.retention.postpone(label, out))
     }
 
-    /// Records whether the disk of the registry is nearly full: then data is not kept for its own sake.
-    pub fn note_space(&mut self, is_short: bool) {
-        self.cluster.retention.note_space(is_short);
+    /// Returns the nodes whose data the runtime should read, for blocks that no running node holds.
+    pub fn wanted_readers(&mut self, now: Now) -> Vec<NodeId> {
+        let state = &self.cluster.kernel;
+        let is_fenced = fences::fence(state, &self.recovery, now).is_some();
+        match is_fenced || state.provenance.is_unconfirmed() || state.fleet.is_shut_down() {
+            true => Vec::new(),
+            false => restoration::wanted_readers(&mut self.cluster, now),
+        }
+    }
+
+    /// The runtime could not start the reader of a node's data.
+    pub fn reader_failed(&mut self, now: Now, node: NodeId, fault: Notice) {
+        self.cluster.restoration.reader_failed(node, fault, now);
+    }
+
+    /// `POST /history/offers`, from a reader that `is_managed` by the runtime, or is an operator's. `None` while the registry cannot
+    /// tell what is missing.
+    pub fn history_offered(
+        &mut self,
+        now: Now,
+        offer: HistoryOffer,
+        is_managed: bool,
+    ) -> Option<HistoryWork> {
+        restoration::offer(&mut self.cluster, offer, is_managed, now)
+    }
+
+    /// `POST /history/loss`.
+    pub fn accept_history_loss(
+        &mut self,
+        at: Moment,
+        blocks: &BlockRanges,
+    ) -> Outcome<Result<Notice, CallError>> {
+        self.turn(at, |core, out| {
+            Ok(restoration::accept_loss(&mut core.cluster, blocks, out)?)
+        })
     }
 
     /// Records the size of the registry's back-up in its cluster, bytes.

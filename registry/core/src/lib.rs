@@ -51,7 +51,11 @@ use axolotl_common::{
 };
 
 pub use self::{
-    features::{backups::BackupWarning, health::warnings::Warning, history::disks::DiskWarning},
+    features::{
+        backups::BackupWarning,
+        health::warnings::Warning,
+        history::{disks::DiskWarning, warnings::HistoryWarning},
+    },
     inputs::Core,
     kernel::{
         handlers::{

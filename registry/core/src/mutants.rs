@@ -43,6 +43,10 @@ axolotl_common::mutants! {
     HistoryErased,
     /// The registry removes the last copy of old blocks: it counts nodes that lack them.
     LastCopyErased,
+    /// The check passes although no running node holds the old blocks.
+    HistoryUnwatched,
+    /// The registry erases the last copy of old blocks to make room for a successor.
+    LastCopyYields,
     /// The registry permits pruning before the nodes that it designated as full copies have promised to be that.
     PromiseNotAwaited,
     /// The registry permits pruning while a full copy is still backfilling.

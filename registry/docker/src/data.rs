@@ -124,6 +124,7 @@ impl Inner {
     /// Removes the volumes of a node, and what an interrupted [`Self::empty_key`] left.
     pub(super) async fn remove_volumes(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         self.retire(node).await?;
+        super::readers::remove(self, node).await?;
         for volume in self.own_volumes(node).await? {
             self.engine.remove_volume(&volume).await?;
         }

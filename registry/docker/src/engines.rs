@@ -16,11 +16,11 @@ use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::{
     Capabilities, Change, Exit, Found, Instance, Machine, SpawnSpec,
 };
-use axolotl_registry_runtime::{Attempt, Runtime, RuntimeError, RuntimeFault};
+use axolotl_registry_runtime::{Attempt, ReaderSpec, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, join_all};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{DockerOptions, DockerRuntime};
+use super::{DockerOptions, DockerRuntime, readers};
 
 /// Timeout of a listing: all engines are listed before anything is planned, and a machine without power is noticed by
 /// its watcher only after some seconds.
@@ -368,6 +368,25 @@ impl Runtime for DockerEngines {
             let answering = self.engines.iter().filter(|engine| engine.answers());
             let all = join_all(answering.map(|engine| engine.runtime.stale())).await;
             Ok(all.into_iter().flatten().flatten().collect())
+        }
+        .boxed()
+    }
+
+    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let (attempt, mut fault) = (Attempt::Read(spec.node.clone()), RuntimeFault::NoData);
+            for engine in &self.engines {
+                if !engine.answers() {
+                    fault = away(&engine.machine);
+                    continue;
+                }
+                match readers::volume(&engine.runtime.inner, &spec.node).await {
+                    Ok(Some(_)) => return engine.runtime.start_reader(spec).await,
+                    Ok(None) => {}
+                    Err(error) => fault = error.into(),
+                }
+            }
+            Err(attempt.failed(fault))
         }
         .boxed()
     }

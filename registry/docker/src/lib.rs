@@ -21,6 +21,7 @@ mod image;
 mod lease;
 mod lives;
 mod reach;
+mod readers;
 mod releases;
 mod renew;
 mod tokens;
@@ -41,7 +42,8 @@ use axolotl_registry_core::instance::{
     Capabilities, Change, Found, Instance, Machine, Origin, SpawnSpec,
 };
 use axolotl_registry_runtime::{
-    Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries, settings_digest,
+    Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries,
+    settings_digest,
 };
 use bollard::query_parameters::{
     InspectContainerOptions, KillContainerOptions, ListContainersOptions, RemoveContainerOptions,
@@ -384,6 +386,22 @@ impl Runtime for DockerRuntime {
                 .into_iter()
                 .filter(|c| c.settings.as_ref().is_some_and(|own| *own != digest));
             Ok(stale.map(|c| c.node).collect())
+        }
+        .boxed()
+    }
+
+    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let started = Box::pin(readers::start(&self.inner, spec)).await;
+            started.map_err(|fault| Attempt::Read(spec.node.clone()).failed(fault))
+        }
+        .boxed()
+    }
+
+    fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let removed = readers::remove(&self.inner, node).await;
+            removed.map_err(|error| Attempt::Read(node.clone()).failed(error))
         }
         .boxed()
     }

@@ -24,6 +24,7 @@ mod lease;
 mod machines;
 mod objects;
 mod observe;
+mod readers;
 mod rights;
 mod settings;
 mod template;
@@ -46,7 +47,9 @@ use axolotl_registry_core::{
     instance::{Capabilities, Change, Found, Instance, SpawnSpec},
     types::disks::ShortVolume,
 };
-use axolotl_registry_runtime::{Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault};
+use axolotl_registry_runtime::{
+    Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,
+};
 use futures::future::{BoxFuture, FutureExt, ready};
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
@@ -437,6 +440,7 @@ impl Inner {
     /// Removes everything of a node. On a machine that is gone this happens when the machine returns: until then the API
     /// server keeps the pod, and the claim while a pod uses it.
     async fn erase(&self, node: &NodeId) -> Result<(), ClusterError> {
+        readers::remove(self, node).await?;
         for pod in self.pods_of(node).await? {
             self.delete(&pod, GRACE_S).await?;
         }
@@ -489,6 +493,22 @@ impl Runtime for KubernetesRuntime {
             let claims = self.inner.claims().await;
             let claims = claims.map_err(|error| Attempt::List.failed(error))?;
             Ok(claims.iter().filter_map(observe::claimant).collect())
+        }
+        .boxed()
+    }
+
+    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let started = Box::pin(readers::start(&self.inner, spec)).await;
+            started.map_err(|fault| Attempt::Read(spec.node.clone()).failed(fault))
+        }
+        .boxed()
+    }
+
+    fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let removed = Box::pin(readers::remove(&self.inner, node)).await;
+            removed.map_err(|error| Attempt::Read(node.clone()).failed(error))
         }
         .boxed()
     }

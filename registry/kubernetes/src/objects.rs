@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::SpawnSpec;
-use axolotl_registry_runtime::node_settings;
+use axolotl_registry_runtime::{ReaderSpec, node_settings};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
@@ -337,6 +337,38 @@ impl KubernetesOptions {
         object["spec"]["containers"][0]["args"] = json!(args);
         self.template.apply(&mut object);
         object
+    }
+
+    /// Returns the pod that offers the blocks in the volume of a stopped node.
+    pub(super) fn reader_pod(&self, spec: &ReaderSpec, owner: &str) -> Value {
+        let node = &spec.node;
+        let mut object = json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {
+                "name": self.reader_pod_name(node),
+                "labels": self.labels_of(node),
+                "ownerReferences": self.owned_by(owner),
+            },
+            "spec": self.restricted(&self.claim_name(node)),
+        });
+        // The token of the next registry is another one.
+        object["spec"]["restartPolicy"] = json!("Never");
+        let container = &mut object["spec"]["containers"][0];
+        let variable = |(name, value): (&str, String)| json!({ "name": name, "value": value.replace('$', "$$") });
+        container["args"] = json!(spec.arguments("/data"));
+        container["env"] = json!(spec.environment(&self.registry_url).map(variable));
+        container["volumeMounts"][0]["readOnly"] = json!(true);
+        if let Some(image) = &spec.release {
+            container["image"] = json!(image);
+        }
+        self.template.apply(&mut object);
+        object
+    }
+
+    /// Returns the name of [`Self::reader_pod`].
+    pub(super) fn reader_pod_name(&self, node: &NodeId) -> String {
+        format!("{}{node}-reader", self.prefix)
     }
 
     /// Returns the name of [`Self::key_pod`].

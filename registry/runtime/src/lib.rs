@@ -22,7 +22,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use strum::IntoStaticStr;
 use tokio::sync::mpsc;
 
-pub use node::{NodeFile, crash_of, node_settings, settings_digest};
+pub use node::{NodeFile, ReaderSpec, crash_of, node_settings, settings_digest};
 
 /// File with the key in a node's data directory.
 pub const KEY_FILE: &str = "node.key";
@@ -44,6 +44,8 @@ pub enum Attempt {
     DestroyKey(NodeId),
     /// Remove the data of a removed node.
     Erase(NodeId),
+    /// Start or stop the reader of a node's data.
+    Read(NodeId),
     /// Find a release.
     Release {
         /// The release, as an operator named it.
@@ -66,6 +68,7 @@ impl fmt::Display for Attempt {
             Self::Remove(node) => write!(f, "removing {node}"),
             Self::DestroyKey(node) => write!(f, "destroying the key of {node}"),
             Self::Erase(node) => write!(f, "removing the data of {node}"),
+            Self::Read(node) => write!(f, "the reader for {node}"),
             Self::Release { name } => write!(f, "release {name}"),
             Self::List => f.write_str("listing nodes"),
             Self::Check => f.write_str("a new node cannot start"),
@@ -178,6 +181,9 @@ pub enum RuntimeFault {
         /// The running instance.
         instance: String,
     },
+    /// The runtime has no data of the node.
+    #[error("its data is gone")]
+    NoData,
     /// The instance was removed meanwhile.
     #[error("its container was removed while it started")]
     Vanished,
@@ -287,6 +293,20 @@ pub trait Runtime: Send + Sync {
         _volume: &'a ShortVolume,
     ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
         ready(Ok(None)).boxed()
+    }
+
+    /// Starts a reader beside the data of a node that does not run, unless one runs. It cannot change the data, and ends by itself
+    /// when the registry has no use for it.
+    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        ready(Err(
+            Attempt::Read(spec.node.clone()).failed(RuntimeFault::Disabled)
+        ))
+        .boxed()
+    }
+
+    /// Removes what is left of the reader of a node's data, where the runtime leaves anything.
+    fn remove_reader<'a>(&'a self, _node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        ready(Ok(())).boxed()
     }
 
     /// Whether the runtime stores a lease. Only one that is confined to a single machine does.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use axolotl_common::{Hash, registry_api::Notice};
+use axolotl_common::{Hash, NodeId, registry_api::Notice, tokens::Token};
 use axolotl_registry_core::instance::{Crash, SpawnSpec};
 
 use crate::RuntimeFault;
@@ -40,6 +40,33 @@ impl NodeFile {
     pub fn read(&self) -> Result<Vec<u8>, RuntimeFault> {
         let text = axolotl_userfile::read(&self.path).map_err(RuntimeFault::file(&self.path))?;
         Ok(text.into_bytes())
+    }
+}
+
+/// A reader to be started: it offers the blocks in the data of a node to the registry.
+#[derive(Clone, Debug)]
+pub struct ReaderSpec {
+    /// The node.
+    pub node: NodeId,
+    /// Lets the reader offer blocks to this process of the registry, and nothing else.
+    pub token: Token,
+    /// Path of the program, or its image; `None`: the one of the settings.
+    pub release: Option<String>,
+}
+
+impl ReaderSpec {
+    /// Returns the arguments of the program, for data at this path.
+    pub fn arguments(&self, data: &str) -> Vec<String> {
+        let all = ["snapshot", "serve", data, "--managed", self.node.as_str()];
+        all.map(str::to_owned).into()
+    }
+
+    /// Returns its environment.
+    pub fn environment(&self, registry_url: &str) -> [(&'static str, String); 2] {
+        [
+            ("REGISTRY_URL", registry_url.to_owned()),
+            ("READER_TOKEN", self.token.reveal().to_string()),
+        ]
     }
 }
 

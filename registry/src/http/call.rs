@@ -4,12 +4,15 @@ use std::sync::{Arc, OnceLock};
 
 use axolotl_common::{
     PublicKey, json,
-    registry_api::{MAX_ANSWER_BYTES, MAX_BODY_BYTES},
+    registry_api::{MAX_ANSWER_BYTES, MAX_BODY_BYTES, MAX_HISTORY_ANSWER_BYTES},
     signed_request::{HEADER_KEY, RequestSignature},
     tokens::{HEADER_TOKEN, TokenId, TokenProof},
 };
 use axolotl_registry_core::Signed;
-use axolotl_service::http_server::{Body, BodyBudget, BodyError, Busy, Connection};
+use axolotl_service::{
+    bearer::BearerToken,
+    http_server::{Body, BodyBudget, BodyError, Busy, Connection},
+};
 use axum::{
     Extension,
     extract::{FromRequest, Request},
@@ -43,6 +46,11 @@ pub(super) struct BodyLimit(usize);
 /// Allows [`MAX_ANSWER_BYTES`] for answers to directives.
 pub(super) fn answer_limit() -> Extension<BodyLimit> {
     Extension(BodyLimit(MAX_ANSWER_BYTES))
+}
+
+/// Allows [`MAX_HISTORY_ANSWER_BYTES`] for the answers of readers.
+pub(super) fn history_limit() -> Extension<BodyLimit> {
+    Extension(BodyLimit(MAX_HISTORY_ANSWER_BYTES))
 }
 
 /// A request that has arrived whole, and its place.
@@ -207,6 +215,43 @@ impl OperatorCall {
     /// See [`Call::streaming`].
     pub(super) fn streaming(&self) -> Option<Busy> {
         self.0.streaming()
+    }
+}
+
+/// A call of a reader of stored history: with the admin token, or with the token that the runtime gave it. It is too frequent for
+/// the audit log.
+#[derive(Debug)]
+pub(super) struct ReaderCall {
+    call: Call,
+    /// Whether the runtime started the reader.
+    pub(super) is_managed: bool,
+}
+
+impl FromRequest<Api> for ReaderCall {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        own_page(request.headers())?;
+        let token = api.registry.reader_token().reveal().parse::<BearerToken>();
+        let is_managed = token.is_ok_and(|token| token.is_shown(request.headers()));
+        if !is_managed {
+            Actor::of(&request, api)?;
+        }
+        let call = arrived(request, api, Some(Caller::Known)).await?;
+        Ok(Self { call, is_managed })
+    }
+}
+
+impl ReaderCall {
+    /// Reads a body of JSON.
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, RequestFault> {
+        self.call.mutating()?;
+        self.call.json()
+    }
+
+    /// Returns the body.
+    pub(super) fn body(&self) -> &[u8] {
+        &self.call.body
     }
 }
 

@@ -339,6 +339,7 @@ impl From<Refusal> for ApiError {
             | Refusal::NotStartable { .. }
             | Refusal::AlreadyRunning { .. }
             | Refusal::StartFenced { .. }
+            | Refusal::NothingMissing
             | Refusal::NotRunning { .. } => (StatusCode::CONFLICT, BLANK),
             Refusal::NothingKept { .. } => (StatusCode::NOT_FOUND, BLANK),
             Refusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, BLANK),

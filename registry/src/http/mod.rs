@@ -23,6 +23,7 @@ mod failures;
 mod forks;
 mod gateway;
 mod genesis;
+mod history;
 mod host;
 mod live;
 mod maintenance;
@@ -113,6 +114,7 @@ pub struct Api {
     /// Names at which browsers may open the registry.
     pub(crate) hosts: OwnHosts,
     backups: Arc<BackupAccess>,
+    relay: Arc<history::Relay>,
 }
 
 impl Api {
@@ -133,6 +135,7 @@ impl Api {
             gateway,
             hosts,
             backups: Arc::new(BackupAccess::new(backups)),
+            relay: Arc::default(),
         }
     }
 

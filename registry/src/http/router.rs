@@ -28,8 +28,8 @@ use super::{
     call::{self, OnControlSocket, Signer},
     control, dashboard,
     error::{ApiError, RequestFault},
-    events, failures, forks, genesis, host, live, maintenance, monitoring, nodes, operator, owners,
-    params, probes, status, targets, upgrades,
+    events, failures, forks, genesis, history, host, live, maintenance, monitoring, nodes,
+    operator, owners, params, probes, status, targets, upgrades,
 };
 
 fn table() -> OpenApiRouter<Api> {
@@ -74,6 +74,14 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(backups::disown))
         .routes(routes!(backups::success))
         .routes(routes!(backups::failure))
+        .routes(routes!(history::offer))
+        .merge(
+            OpenApiRouter::new()
+                .routes(routes!(history::answer))
+                .layer(call::history_limit()),
+        )
+        .routes(routes!(history::read))
+        .routes(routes!(history::loss))
         .routes(routes!(operator::shutdown))
         .routes(routes!(maintenance::begin))
         .routes(routes!(maintenance::end))

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::{registry_api::Halt, registry_api::MAX_ANSWER_BYTES};
+use axolotl_common::registry_api::{Halt, MAX_ANSWER_BYTES, MAX_HISTORY_ANSWER_BYTES};
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{is_loopback, root_cause},
@@ -132,7 +132,11 @@ async fn forward(
     let (parts, body) = request.into_parts();
     let connection = parts.extensions.get::<Connection>();
     // Read here, so that a slow client holds no connection to the active replica.
-    let body = read_body(body, MAX_ANSWER_BYTES, &bodies, connection).await?;
+    let most = match parts.uri.path().starts_with("/history/answers/") {
+        true => MAX_HISTORY_ANSWER_BYTES,
+        false => MAX_ANSWER_BYTES,
+    };
+    let body = read_body(body, most, &bodies, connection).await?;
     let mut leadership = forwarder.leadership;
     let url = active(&leadership.borrow_and_update(), &forwarder.halt)?;
     if parts.headers.contains_key(FORWARDED) {

@@ -11,7 +11,8 @@ pub use axolotl_registry_core::instance::{
     Capabilities, Change, Crash, Exit, Found, Instance, Machine, Origin, SpawnSpec,
 };
 pub use axolotl_registry_runtime::{
-    Attempt, CHANGE_QUEUE, KEY_FILE, NodeFile, Runtime, RuntimeError, RuntimeFault, change_queue,
+    Attempt, CHANGE_QUEUE, KEY_FILE, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,
+    change_queue,
 };
 use axolotl_registry_runtime::{crash_of, disk, node_settings, settings_digest};
 pub use fake::FakeRuntime;

@@ -18,6 +18,7 @@ mod data;
 mod handle;
 mod lease;
 mod limits;
+mod readers;
 mod releases;
 
 use std::{
@@ -49,10 +50,10 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use self::handle::ProcessHandle;
-use self::releases::ReleaseCopies;
+use self::{readers::Readers, releases::ReleaseCopies};
 use super::{
     Attempt, Capabilities, Change, Crash, Exit, Found, Instance, KEY_FILE, NodeFile, Origin,
-    PortBases, Runtime, RuntimeError, RuntimeFault, SpawnSpec, crash_of, disk,
+    PortBases, ReaderSpec, Runtime, RuntimeError, RuntimeFault, SpawnSpec, crash_of, disk,
     marker::{self, MARKER, Marker},
     node_settings,
     ports::Ports,
@@ -145,6 +146,7 @@ struct Inner {
     options: ProcessOptions,
     changes: mpsc::Sender<Change>,
     releases: ReleaseCopies,
+    readers: Readers,
     /// Watched processes by pid; normally one for each managed node.
     watched: Mutex<BTreeMap<u32, Watched>>,
 }
@@ -169,6 +171,7 @@ impl ProcessRuntime {
             releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
             options,
             changes,
+            readers: Readers::default(),
             watched: Mutex::default(),
         }));
         tokio::spawn(rotate_logs(Arc::downgrade(&runtime.0)));
@@ -647,6 +650,20 @@ impl Runtime for ProcessRuntime {
             .map(|(_, one)| one.instance.node.clone())
             .collect()))
         .boxed()
+    }
+
+    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let spec = spec.clone();
+        self.blocking(Attempt::Read(spec.node.clone()), move |runtime| {
+            let binary = runtime.binary(spec.release.as_deref().map(Path::new))?;
+            let (home, url) = (runtime.home(&spec.node), &runtime.0.options.registry_url);
+            runtime.0.readers.start(&spec, &binary, &home, url)
+        })
+    }
+
+    fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        self.0.readers.remove(node);
+        ready(Ok(())).boxed()
     }
 
     fn keeps_lease(&self) -> bool {

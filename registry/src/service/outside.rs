@@ -10,7 +10,10 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use axolotl_common::{PublicKey, tokens::TokenKey};
+use axolotl_common::{
+    PublicKey,
+    tokens::{TokenId, TokenKey},
+};
 use axolotl_registry_core::check_access;
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::rpc_access::TokenFile;
@@ -30,6 +33,8 @@ use crate::{
 /// State that is used without the lock.
 pub(super) struct Outside {
     pub(super) token_key: TokenKey,
+    /// Names the token of the readers that this process starts. No node may register with it, since no store knows it.
+    pub(super) reader_token: TokenId,
     /// What signs for the authority, if its key is not in this process.
     pub(super) signing: Option<SigningCommand>,
     /// Places of signatures for directives.
@@ -69,6 +74,7 @@ impl Outside {
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
             authority: setup.core.authority.public(),
+            reader_token: TokenId::generate(),
             archiver: AtomicU32::new(0),
             started: Instant::now(),
             started_ms: wall_ms(),

@@ -68,6 +68,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
             node: node.clone(),
         },
         Refusal::NotRunning { node: node.clone() },
+        Refusal::NothingMissing,
         Refusal::NothingKept { node: node.clone() },
         Refusal::DataNeeded {
             node: node.clone(),

@@ -20,7 +20,7 @@ use axolotl_common::{
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    BackupWarning, DiskWarning, Forming, ReportAnswer, Warning,
+    BackupWarning, DiskWarning, Forming, HistoryWarning, ReportAnswer, Warning,
     features::{
         health::{conditions::ChainFault, readiness::Risk},
         history::types::{DataStep, KeptFor},
@@ -202,6 +202,12 @@ fn tables() -> Vec<Table> {
             samples(DiskWarning::declarations()),
         ),
         table(
+            "Copies of old blocks",
+            "`warnings` in `GET /status`, too.",
+            HistoryWarning::VARIANTS,
+            samples(HistoryWarning::declarations()),
+        ),
+        table(
             "Backups",
             "`warnings` in `GET /status`, too.",
             BackupWarning::VARIANTS,
@@ -239,6 +245,12 @@ fn tables() -> Vec<Table> {
             DiskEvent::VARIANTS,
             notices([
                 DiskEvent::FullCopyDesignated { node: node(2) },
+                DiskEvent::HistoryLossAccepted {
+                    blocks: axolotl_common::BlockRanges::of(
+                        axolotl_common::Height(1),
+                        axolotl_common::Height(97_953),
+                    ),
+                },
                 DiskEvent::VolumeExpanding {
                     node: node(3),
                     mib: 15_360,

@@ -318,6 +318,8 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         damage: None,
         past_halt: None,
         epoch_ends: Vec::new(),
+        floor: None,
+        gaps: axolotl_common::BlockRanges::default(),
         tls_expiry: None,
         proposal: None,
         pool_epoch: None,

@@ -233,7 +233,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "snapshot-answer",
         covers: &[
             "node/engine/src/sync/copy.rs",
-            "node/engine/src/sync/copy/source.rs",
+            "node/engine/src/sync/copy/session.rs",
             "node/engine/src/sync/failures.rs",
             "node/chain/src/snapshot_file/format.rs",
         ],

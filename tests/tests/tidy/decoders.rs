@@ -27,6 +27,18 @@ const EXCEPT: &[(&str, &str)] = &[
         "the node's own record of a few numbers, behind a checksum",
     ),
     (
+        "node/storage/src/block_log/marks.rs",
+        "the node's own file of a few numbers; an unreadable one counts as the worst case",
+    ),
+    (
+        "node/chain/src/stored.rs",
+        "a request of at most 4 KiB from an approved node; `snapshot-request` covers its only list",
+    ),
+    (
+        "node/src/registry_link/readers.rs",
+        "bounded answers of readers that the registry authenticated, in the types of state sync",
+    ),
+    (
         "registry/src/replica/lookout.rs",
         "its own cache, and bounded statuses of approved nodes",
     ),

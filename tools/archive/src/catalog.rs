@@ -250,7 +250,8 @@ impl Catalog {
         legs
     }
 
-    pub(crate) fn route_from(&self, base: &Base, line: &Timelines, target: Height) -> Route {
+    /// Returns the route from a base that comes nearest to `target`.
+    pub fn route_from(&self, base: &Base, line: &Timelines, target: Height) -> Route {
         Route {
             base: base.clone(),
             legs: self.legs(line, base.height(), target),

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use alloy_primitives::bytes::Bytes;
 use anyhow::{Context, anyhow};
 use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
@@ -16,7 +17,7 @@ use axolotl_service::{
     http_client::{self, Trust, is_loopback},
     registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
 };
-use reqwest::{Client, Method, Response, StatusCode};
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
@@ -151,6 +152,17 @@ impl RegistryClient {
         .await
     }
 
+    /// Sends bytes, in a call that may be repeated.
+    pub async fn put(&self, path: &str, bytes: Bytes) -> anyhow::Result<Response> {
+        self.send_with(
+            Method::PUT,
+            path,
+            |request| request.body(bytes.clone()),
+            Retry::OtherUrls,
+        )
+        .await
+    }
+
     /// Sends a command exactly once.
     pub async fn command(
         &self,
@@ -199,15 +211,26 @@ impl RegistryClient {
         body: Option<Value>,
         retry: Retry,
     ) -> anyhow::Result<Response> {
+        let fill = |request: RequestBuilder| match &body {
+            Some(body) => request.json(body),
+            None => request,
+        };
+        self.send_with(method, path, fill, retry).await
+    }
+
+    async fn send_with(
+        &self,
+        method: Method,
+        path: &str,
+        fill: impl Fn(RequestBuilder) -> RequestBuilder,
+        retry: Retry,
+    ) -> anyhow::Result<Response> {
         let request = |url: &str| {
             let mut request = self.http.request(method.clone(), format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.current().reveal());
             }
-            match &body {
-                Some(body) => request.json(body),
-                None => request,
-            }
+            fill(request)
         };
         let first = self.urls.current();
         let sent = self.urls.send(retry, self.timeout, request).await;

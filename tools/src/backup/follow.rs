@@ -1,6 +1,6 @@
 //! `axolotl backup --follow`: the archiver (decision 57).
 //!
-//! Blocks, bases with repairs, the scrub and reports each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
+//! Blocks, bases with repairs, the scrub, reports and missing history each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
 //! restart, the archive shows where to continue.
 
 use std::{
@@ -23,7 +23,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Job, RETRY_INTERVAL, repair, scrub, session::Session, single::detached, source};
+use super::{
+    Job, RETRY_INTERVAL, history::Restorer, repair, scrub, session::Session, single::detached,
+    source,
+};
 
 /// Interval of segments and reports. With the timeout of a stream, it bounds what the loss of a site costs.
 pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,6 +55,8 @@ struct Footing {
 #[derive(Clone, Default)]
 struct State {
     footing: Option<Footing>,
+    /// The last archive that agreed with the chain, and the chain's timelines.
+    source: Option<(Arc<Session>, Timelines)>,
     /// The last block that was stored.
     stored: Height,
     /// The same, until it is reported.
@@ -80,12 +85,13 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
         job,
         state: watch::Sender::default(),
     });
-    let [blocks, bases, scrubs, reports] = [(); 4].map(|()| Arc::clone(&archiver));
+    let [blocks, bases, scrubs, reports, history] = [(); 5].map(|()| Arc::clone(&archiver));
     tokio::select! {
         ended = detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
         ended = detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
         ended = detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
         ended = detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
+        ended = detached(move || Handle::current().block_on(history.keep_restoring())) => ended,
     }
 }
 
@@ -254,6 +260,8 @@ impl Archiver {
             session.watch().timeline() <= Some(line.current().into()),
             LATER_TIMELINE
         );
+        self.state
+            .send_modify(|state| state.source = Some((Arc::clone(session), line.clone())));
         let mut catalog = session.archive.recent(&line)?;
         let archived = catalog.resume(&line, oldest);
         ensure!(
@@ -401,6 +409,31 @@ impl Archiver {
                     .is_some_and(|now| !Arc::ptr_eq(&now.session, &session))
             });
             drop(timeout(pause, reopened).await);
+        }
+    }
+
+    /// Serves the blocks that no running node holds. That needs no footing: new nodes may lack the blocks that would continue the archive.
+    async fn keep_restoring(&self) -> anyhow::Result<()> {
+        let (mut restorer, mut shown) = (Restorer::default(), None);
+        loop {
+            sleep(2 * SEGMENT_INTERVAL).await;
+            let Some((session, line)) = self.state.borrow().source.clone() else {
+                continue;
+            };
+            let failure =
+                Box::pin(restorer.run(&session, &line, self.job.args.chain.data_dir.as_deref()))
+                    .await
+                    .err();
+            // Other threads report a registry that is away, and earlier releases lack the route.
+            let failure = failure
+                .filter(|error| error.is::<ArchiveError>())
+                .map(|error| error_chain(error.as_ref()));
+            if let Some(failure) = failure.as_ref().filter(|_| failure != shown) {
+                output::note(&format!(
+                    "warning: cannot list the archive for missing blocks: {failure}"
+                ));
+            }
+            shown = failure;
         }
     }
 

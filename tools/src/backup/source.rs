@@ -3,7 +3,6 @@
 use std::{
     fmt::Write as _,
     io::{self, Read},
-    sync::Arc,
     thread,
     time::Duration,
 };
@@ -21,12 +20,10 @@ use axolotl_common::{
         BackupFailure, BackupSource, BackupSuccess, BackupSummary, RegistryBackupRequest,
     },
 };
-use axolotl_ledger::ChainSpec;
 use axolotl_service::{
     duty_cycle::{DutyCycle, MAX_PAUSE},
     password::Password,
 };
-use axolotl_storage::genesis_file::GenesisSummary;
 use bytes::{Buf, Bytes};
 use indicatif::{DecimalBytes, ProgressBar};
 use reqwest::{Response, StatusCode};
@@ -37,6 +34,7 @@ use tokio::{
 };
 
 use super::{TakeArgs, single::CLEAR};
+pub(super) use crate::history::{is_absent, spec};
 
 /// A transfer without a byte for this long has failed. A node may wait 30 s for its checkpoint, and then pause.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -120,25 +118,6 @@ impl Read for Blocking<'_> {
         }
         (&mut self.chunk).reader().read(buffer)
     }
-}
-
-/// Whether the registry does not know the path.
-pub(super) fn is_absent(error: &anyhow::Error) -> bool {
-    error
-        .downcast_ref::<Refusal>()
-        .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)
-}
-
-/// Returns the chain's parameters, without the accounts of a large genesis.
-pub(super) async fn spec(registry: &RegistryClient) -> anyhow::Result<Arc<ChainSpec>> {
-    let text = match registry.fetch("/genesis/summary").await {
-        Err(error) if is_absent(&error) => registry.fetch("/genesis").await?,
-        summary => summary?,
-    };
-    Ok(match GenesisSummary::or_document(&text.body)? {
-        (document, Some(summary)) => ChainSpec::with_state_root(document, summary.state_root())?,
-        (document, None) => ChainSpec::from_document(document)?.0,
-    })
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -1,11 +1,15 @@
-//! `axolotl recover`: the last resort after a lost quorum.
+//! `axolotl recover`: the last resort after a lost quorum, or after lost history.
 
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::bail;
-use axolotl_common::registry_api::{RecoverRequest, StatusResponse};
+use axolotl_common::{
+    BlockRanges,
+    registry_api::{HistoryLoss, RecoverRequest, StatusResponse},
+};
 use axolotl_settings::Sources;
 use clap::Args;
+use serde::Deserialize;
 use serde_json::json;
 
 use super::{Operation, Progress, VerbArgs, decide};
@@ -15,8 +19,11 @@ use crate::approvals::read_approvals;
 #[derive(Args, Clone, Debug)]
 pub struct RecoverArgs {
     /// Continue from the surviving validators, although finalised blocks may be lost.
-    #[arg(long, required = true)]
+    #[arg(long, required_unless_present = "accept_lost_history")]
     accept_data_loss: bool,
+    /// Stop alerting about the old blocks that `history_missing` names. Nothing is deleted, and they still return if a copy turns up.
+    #[arg(long, conflicts_with_all = ["accept_data_loss", "approvals"])]
+    accept_lost_history: bool,
     /// File from `axolotl authority accept-loss` or `axolotl owner accept-loss`, if the chain has offline keys or owners.
     #[arg(long, value_name = "FILE")]
     approvals: Option<PathBuf>,
@@ -32,6 +39,9 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
     let approvals = read_approvals(args.approvals.as_deref())?;
     let operation = Operation::new(&args.operator, sources)?;
     let status = operation.registry.status().await?;
+    if args.accept_lost_history {
+        return accept_lost_history(&operation, &status).await;
+    }
     let Some(recovery) = status.recovery else {
         bail!("the registry reports no lost quorum, so nothing was changed; see `axolotl status`");
     };
@@ -56,4 +66,31 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
         None => Progress::pending("waiting for a quorum".to_owned()),
     };
     operation.finish(&[decision], progress).await
+}
+
+/// Accepts the loss of the blocks that the status names, and no others.
+async fn accept_lost_history(
+    operation: &Operation<'_>,
+    status: &StatusResponse,
+) -> anyhow::Result<ExitCode> {
+    let warning = status
+        .warnings
+        .iter()
+        .find(|warning| warning.code == "history_missing");
+    let Some(blocks) = warning.and_then(|warning| warning.field("blocks")) else {
+        bail!("the registry reports no lost history, so nothing was changed; see `axolotl status`");
+    };
+    let blocks = BlockRanges::deserialize(blocks)?;
+    operation.confirm(&format!(
+        "No running node holds {blocks}. Their transactions, receipts and logs stay unavailable, and no check or alert will report that any more."
+    ))?;
+    let decision = decide(
+        &operation.registry,
+        "/history/loss",
+        Some(json!(HistoryLoss { blocks })),
+    )
+    .await?;
+    let done =
+        |_: &StatusResponse| Progress::done("the missing blocks are no longer reported".to_owned());
+    operation.finish(&[decision], done).await
 }

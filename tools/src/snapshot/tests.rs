@@ -74,7 +74,7 @@ impl Place {
     }
 
     pub(crate) fn export(&self, file: &str) -> anyhow::Result<ExitCode> {
-        run(SnapshotArgs {
+        run_alone(SnapshotArgs {
             command: SnapshotCommand::Export(ExportArgs {
                 file: self.path(file),
                 data_dir: self.path("node"),
@@ -86,7 +86,7 @@ impl Place {
     }
 
     fn import(&self, file: &str, node: &str) -> anyhow::Result<ExitCode> {
-        run(SnapshotArgs {
+        run_alone(SnapshotArgs {
             command: SnapshotCommand::Import(ImportArgs {
                 file: self.path(file),
                 genesis: self.path("genesis.json"),
@@ -98,7 +98,7 @@ impl Place {
     }
 
     fn verify(&self, file: &str) -> anyhow::Result<ExitCode> {
-        run(SnapshotArgs {
+        run_alone(SnapshotArgs {
             command: SnapshotCommand::Verify(VerifyArgs {
                 file: self.path(file),
                 genesis: self.path("genesis.json"),
@@ -225,7 +225,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     let new = place.identity("new");
     fs::write(place.path("authority"), hex::encode([99_u8; 32])).unwrap();
     let restart = |command| {
-        run(SnapshotArgs {
+        run_alone(SnapshotArgs {
             command: SnapshotCommand::Restart(command),
         })
     };
@@ -320,4 +320,8 @@ fn a_snapshot_holds_every_block_above_the_origin() {
         assert_eq!(copy.head().hash, place.chain("node").head().hash);
         assert_eq!(copy.oldest_block(), origin.first_block());
     }
+}
+
+fn run_alone(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
+    run(args, &Sources::default())
 }

@@ -14,7 +14,9 @@ use axolotl_ledger::{
 
 use super::{TakeOlder, TakeState, Walk};
 use crate::{
-    CopyFault, RawBlock, Replacement, StorageError, backfill::Ancestry, follow::Follower,
+    CopyFault, RawBlock, Replacement, StorageError,
+    ancestry::{Ancestry, Certificates},
+    follow::Follower,
     write::receipts_of,
 };
 
@@ -51,7 +53,11 @@ impl<'a> EpochCheck<'a> {
     pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut Proven) -> Self {
         let follower = Follower::new(spec.clone());
         Self {
-            ancestry: Some(Ancestry::new(spec.clone(), &follower)),
+            ancestry: Some(Ancestry::new(
+                spec.clone(),
+                &follower,
+                Certificates::Verified,
+            )),
             spec,
             follower,
             seen: BTreeMap::new(),

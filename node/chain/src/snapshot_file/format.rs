@@ -26,7 +26,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use crc32c::{crc32c, crc32c_append};
 
 use super::{SnapshotFileError, Source};
-use crate::{SnapshotAnswer, SnapshotRequest};
+use crate::{Replacement, SnapshotAnswer, SnapshotRequest};
 
 const MAGIC: &[u8; 8] = b"AXSNAP\r\n";
 /// Version of this format. Earlier ones are read, too.
@@ -61,6 +61,17 @@ pub(super) struct OldBlock {
     pub(super) block: Vec<u8>,
     pub(super) proof: BlockProof,
     pub(super) receipts: Option<Vec<u8>>,
+}
+
+/// Returns blocks with their failures, as backfill takes them.
+pub(super) fn with_failures(blocks: Vec<OldBlock>, mut failures: Failures) -> Vec<Replacement> {
+    let whole = |old: OldBlock| Replacement {
+        failures: failures.remove(&old.proof.height()),
+        block: old.block.into(),
+        proof: old.proof,
+        receipts: old.receipts.map(Into::into),
+    };
+    blocks.into_iter().map(whole).collect()
 }
 
 /// Encoded [failures](axolotl_ledger::failures), by the height of their block.
@@ -199,6 +210,52 @@ impl<R: Read> RecordReader<R> {
     }
 }
 
+impl<R: Read> RecordReader<R> {
+    /// Passes over the state, without verifying it. Returns the block whose state it is, its failures, and the first older blocks.
+    pub(super) fn skip_state(
+        &mut self,
+    ) -> Result<(OldBlock, Failures, Vec<OldBlock>), SnapshotFileError> {
+        let start = self.position;
+        let SnapshotAnswer::Head(head) = self.ask(SnapshotRequest::Head(None))? else {
+            return Err(SnapshotFileError::Damaged(start));
+        };
+        let (start, content) = self.past_answers()?;
+        let head = OldBlock {
+            block: head.block,
+            proof: head.proof,
+            receipts: decode(&content, Kind::Receipts).ok_or(SnapshotFileError::Damaged(start))?,
+        };
+        let failures = self.failures()?;
+        let (start, content) = self.past_answers()?;
+        Ok((head, failures, self.blocks_in(start, &content)?))
+    }
+
+    /// Reads the next record that is not an answer.
+    fn past_answers(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
+        loop {
+            let (start, content) = self.record()?;
+            if content.first() != Some(&(Kind::Answer as u8)) {
+                return Ok((start, content));
+            }
+        }
+    }
+
+    /// Returns the older blocks in a record; none if it is the last.
+    fn blocks_in(
+        &mut self,
+        start: u64,
+        content: &[u8],
+    ) -> Result<Vec<OldBlock>, SnapshotFileError> {
+        if let Some(counts) = decode(content, Kind::End) {
+            self.end = Some(counts);
+            return Ok(Vec::new());
+        }
+        let blocks: Option<Vec<OldBlock>> = decode(content, Kind::Blocks);
+        let blocks = blocks.filter(|blocks| !blocks.is_empty());
+        blocks.ok_or(SnapshotFileError::Damaged(start))
+    }
+}
+
 /// Decodes a record, if it is of this kind.
 fn decode<T: BorshDeserialize>(content: &[u8], kind: Kind) -> Option<T> {
     let (found, value) = content.split_first()?;
@@ -228,13 +285,7 @@ impl<R: Read> Source for RecordReader<R> {
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
         let (start, content) = self.record()?;
-        if let Some(counts) = decode(&content, Kind::End) {
-            self.end = Some(counts);
-            return Ok(Vec::new());
-        }
-        let blocks: Option<Vec<OldBlock>> = decode(&content, Kind::Blocks);
-        let blocks = blocks.filter(|blocks| !blocks.is_empty());
-        blocks.ok_or(SnapshotFileError::Damaged(start))
+        self.blocks_in(start, &content)
     }
 
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {

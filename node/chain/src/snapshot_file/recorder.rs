@@ -9,7 +9,7 @@ use super::{
     SnapshotFileError, Source,
     format::{Counts, Failures, Kind, MAX_RECORD_BYTES, OldBlock, RecordWriter},
 };
-use crate::{Chain, SnapshotAnswer, SnapshotRequest, StorageError};
+use crate::{Chain, SnapshotAnswer, SnapshotRequest, StorageError, certificates::ProofCheck};
 
 /// Older blocks are recorded together until they have so many bytes, and one at least: a sync to disk for each record
 /// costs an import little then, and a throttled reader works in short bursts.
@@ -35,6 +35,9 @@ pub(super) struct Recorder<'a, W: Write> {
     lowest: Height,
     /// Failures of the blocks that were recorded last.
     failures: Failures,
+    proofs: ProofCheck<'a>,
+    /// The block whose state is recorded.
+    head: Height,
 }
 
 impl<'a, W: Write> Recorder<'a, W> {
@@ -50,6 +53,8 @@ impl<'a, W: Write> Recorder<'a, W> {
         }
         Ok(Self {
             chain,
+            proofs: ProofCheck::new(chain),
+            head: Height(base.height()),
             base: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
             with_blocks,
@@ -116,11 +121,12 @@ impl<W: Write> Source for Recorder<'_, W> {
             if bytes > BLOCKS_BYTES && !blocks.is_empty() {
                 break;
             }
+            let proof = record.proof();
+            let proof = proof.map_err(|_| SnapshotFileError::MissingBlock(height))?;
+            self.proofs.check(record.block(), &proof).map_err(of_node)?;
             blocks.push(OldBlock {
                 block: record.block().to_vec(),
-                proof: record
-                    .proof()
-                    .map_err(|_| SnapshotFileError::MissingBlock(height))?,
+                proof,
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
             self.note_failures(height, record.encoded_receipts())?;
@@ -134,6 +140,10 @@ impl<W: Write> Source for Recorder<'_, W> {
     }
 
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {
+        // The next backup need not verify these certificates again.
+        let marks = self.chain.inner.blocks.marks();
+        let noted = marks.note_verified(self.lowest, self.head);
+        noted.map_err(StorageError::from)?;
         self.file.write(Kind::End, &counts)?;
         self.file.flush()
     }

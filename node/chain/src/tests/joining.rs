@@ -2,6 +2,7 @@
 
 mod appointed;
 mod meanwhile;
+mod old_blocks;
 mod origin;
 mod receipt_proofs;
 mod refused;
@@ -79,7 +80,12 @@ fn many_epochs(dir: &Path) -> Chain {
 fn ask(peer: &Chain, request: &SnapshotRequest) -> Option<SnapshotAnswer> {
     let request = borsh::to_vec(request).unwrap();
     let request = SnapshotRequest::try_from_slice(&request).unwrap();
-    let answer = borsh::to_vec(&peer.serve_snapshot(&request).unwrap()?).unwrap();
+    let answer = borsh::to_vec(
+        &peer
+            .serve_snapshot(&request, crate::Requester::Other)
+            .unwrap()?,
+    )
+    .unwrap();
     Some(SnapshotAnswer::try_from_slice(&answer).unwrap())
 }
 

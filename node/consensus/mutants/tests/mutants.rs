@@ -944,6 +944,18 @@ fn who_lacks_the_older_blocks_holds_no_history() {
 }
 
 #[test]
+fn the_last_copy_never_makes_room() {
+    let setup = |seed| lost_votes::all_replaced_before_the_backfill(seed, true);
+    finds(OfRegistry::LastCopyYields, "history", 8, setup);
+}
+
+#[test]
+fn missing_history_fails_the_check() {
+    let setup = |seed| lost_votes::all_replaced_before_the_backfill(seed, false);
+    finds(OfRegistry::HistoryUnwatched, "green", 8, setup);
+}
+
+#[test]
 fn permits_to_prune_rest_on_complete_full_copies() {
     finds(
         OfRegistry::PromiseNotAwaited,

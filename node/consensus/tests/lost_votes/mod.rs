@@ -5,9 +5,10 @@ use crate::{
     holds,
     sim::{
         lost_votes::{
-            censoring_leader, equivocating_leader, far_for_an_hour, lost_and_gone, lost_for_good,
-            lost_in_a_zone, lost_quorum_and_kept_data, one_after_the_other, one_copy_left, one_way,
-            overtaken, replaced_before_the_backfill,
+            all_replaced_before_the_backfill, censoring_leader, equivocating_leader,
+            far_for_an_hour, lost_and_gone, lost_for_good, lost_in_a_zone,
+            lost_quorum_and_kept_data, one_after_the_other, one_copy_left, one_way, overtaken,
+            replaced_before_the_backfill,
         },
         run,
         world::Setup,
@@ -94,4 +95,12 @@ fn data_of_removed_nodes_stays_while_it_may_be_needed() {
     happens(SEEDS, one_copy_left, &[("data removed", 0)]);
     holds(SEEDS, lost_quorum_and_kept_data);
     holds(SEEDS, replaced_before_the_backfill);
+}
+
+#[test]
+fn old_blocks_return_from_the_data_of_replaced_nodes() {
+    for is_crowded in [false, true] {
+        let setup = |seed| all_replaced_before_the_backfill(seed, is_crowded);
+        happens(SEEDS / 2, setup, &[("older blocks restored", 1)]);
+    }
 }

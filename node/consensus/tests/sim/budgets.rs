@@ -23,6 +23,7 @@ fn with_budgets(mut setup: Setup, second: u64) -> Setup {
         lag: 3,
         takes: 2 * SECOND,
         lacks_for: 10 * SECOND,
+        is_crowded: false,
     });
     setup
 }

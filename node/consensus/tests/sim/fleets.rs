@@ -90,6 +90,7 @@ pub(crate) fn random_fleet(seed: u64) -> Setup {
         lag: 3,
         takes: 2 * SECOND,
         lacks_for: 40 * SECOND,
+        is_crowded: seed.is_multiple_of(3),
     });
     let fleet = Fleet {
         max_nodes,

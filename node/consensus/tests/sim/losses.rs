@@ -314,6 +314,7 @@ impl Draw {
             lag: 2,
             takes: SECOND,
             lacks_for: 40 * SECOND,
+            is_crowded: false,
         })
     }
 

@@ -144,6 +144,23 @@ pub(crate) fn replaced_before_the_backfill(seed: u64) -> Setup {
             lag: 2,
             takes: SECOND,
             lacks_for: 600 * SECOND,
+            is_crowded: false,
+        }),
+        ..setup
+    }
+}
+
+/// All four are stopped and replaced one after the other, before any successor has the older blocks; a fifth stop follows. On a
+/// crowded disk, each vacant seat asks for the room of their data.
+pub(crate) fn all_replaced_before_the_backfill(seed: u64, is_crowded: bool) -> Setup {
+    let stops = [12, 30, 48, 66, 84].map(|at| (at * SECOND, Fault::Fleet(FleetFault::Stop(0))));
+    let setup = watched(2 * seed + 1, 4, stops.into(), 260 * SECOND);
+    Setup {
+        copying: Some(Copying {
+            lag: 2,
+            takes: SECOND,
+            lacks_for: 220 * SECOND,
+            is_crowded,
         }),
         ..setup
     }

@@ -109,6 +109,8 @@ pub(crate) fn power_is_lost() -> Exit {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) hosted: BTreeMap<usize, Hosted>,
+    /// Nodes whose kept data a reader offers.
+    pub(crate) readers: BTreeSet<usize>,
     /// Zones of nodes, where there are zones, and the one that has no power.
     pub(crate) zones: BTreeMap<usize, Zone>,
     pub(crate) dark: Option<Zone>,

@@ -276,6 +276,7 @@ pub(crate) fn sealed_while_copying(seed: u64) -> Setup {
         lag: 3,
         takes: 36 * SECOND,
         lacks_for: 60 * SECOND,
+        is_crowded: false,
     });
     setup
 }

@@ -3,7 +3,7 @@
 //! One peer serves one copy: each peer's checkpoints stand at other heights. When a peer lies, stalls or goes away, the next one
 //! is asked, from the beginning. After a restart the copy continues where it was, if the same peer still serves that state.
 
-mod source;
+mod session;
 
 use std::{
     cmp::Reverse,
@@ -13,12 +13,12 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{
-    Chain, CopyFault, EpochSurvey, EpochWalk, Lineage, RawBlock, SnapshotAnswer, SnapshotRequest,
-    StateCopy, UnfinishedCopy,
+    Chain, CopyFault, EpochSurvey, EpochWalk, Lineage, RawBlock, Requester, SnapshotAnswer,
+    SnapshotRequest, StateCopy, UnfinishedCopy,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::snapshot::{PartRequest, Progress};
-use axolotl_network::{Fault, Network, RequestError, limits::MAX_SYNC_BLOCKS};
+use axolotl_network::{Fault, limits::MAX_SYNC_BLOCKS};
 use borsh::BorshDeserialize;
 use tokio::{
     sync::watch,
@@ -27,16 +27,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::source::Source;
-use super::trust::Trust;
+use self::session::Session;
+use super::{SourceError, Sources, trust::Trust};
 use crate::engine::Engine;
 
 /// Parts that are asked for at a time: the peer reads the next ones while this node verifies and writes.
 const OPEN_PARTS: usize = 4;
-/// A request is sent so often at most: after two seconds another peer is the better choice.
-const MAX_ATTEMPTS: u32 = 20;
-/// Pause before a request is repeated: the peer answers one within some tens of milliseconds.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which a node that was restarted waits for the peer whose state it was copying.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -93,7 +89,7 @@ pub struct Copier {
 #[derive(Debug)]
 enum Failure {
     /// The request failed; the network charged the peer if that was its fault.
-    Request(RequestError),
+    Request(SourceError),
     /// The peer does not serve this state, or not any more.
     NotServed,
     /// The peer serves no state above this node's own head.
@@ -184,7 +180,7 @@ impl Copier {
     /// cancelled, what has arrived is saved.
     pub(super) async fn run(
         self,
-        network: Network,
+        sources: Sources,
         peers: Vec<PublicKey>,
         progress: watch::Sender<Option<Progress>>,
         stop: CancellationToken,
@@ -193,13 +189,13 @@ impl Copier {
         let chain = self.chain.clone();
         let unfinished = tokio::task::spawn_blocking(move || chain.unfinished_copy());
         let unfinished = unfinished.await.ok().flatten();
-        let prepared = self.choose(&network, peers, unfinished.as_ref());
+        let prepared = self.choose(&sources, peers, unfinished.as_ref());
         let peers = stop.run_until_cancelled(prepared).await;
         for peer in peers.unwrap_or_default() {
             tracing::info!(%peer, "this node is far behind: starting state sync");
-            let source = Source::new(network.clone(), peer);
+            let session = Session::new(sources.clone(), peer);
             let begun = Instant::now();
-            let outcome = self.copy(&source, unfinished, &progress, &stop).await;
+            let outcome = self.copy(&session, unfinished, &progress, &stop).await;
             let copied = progress.send_replace(None).unwrap_or_default();
             match outcome {
                 Ok(height) => {
@@ -213,7 +209,7 @@ impl Copier {
                 Err(failure) => {
                     tracing::warn!(%peer, "state sync from a peer failed: {failure}");
                     if failure.is_wrong() {
-                        network.report(peer, Fault::InvalidBlock);
+                        session.source.charge(Fault::InvalidBlock);
                     }
                     if failure.is_strike() {
                         result.failed.push(peer);
@@ -228,69 +224,56 @@ impl Copier {
     /// the others.
     async fn choose(
         &self,
-        network: &Network,
+        sources: &Sources,
         mut peers: Vec<PublicKey>,
         unfinished: Option<&UnfinishedCopy>,
     ) -> Vec<PublicKey> {
         let former = unfinished.and_then(|copy| copy.peer);
-        if let Some(former) = former.filter(|former| !peers.contains(former)) {
-            let mut known = network.watch_peers();
-            let is_back = async {
-                let back = known.wait_for(|peers| {
-                    let mut peers = peers.iter();
-                    peers.any(|peer| peer.connected && peer.key == former)
-                });
-                back.await.is_ok()
-            };
-            if timeout(RETURN_TIMEOUT, is_back).await == Ok(true) {
-                peers.push(former);
-            }
+        if let Some(former) = former.filter(|former| !peers.contains(former))
+            && timeout(RETURN_TIMEOUT, sources.wait_for(former)).await == Ok(true)
+        {
+            peers.push(former);
         }
-        let known = network.peers();
-        let epoch = |key: &PublicKey| {
-            let peer = known.iter().find(|peer| peer.key == *key);
-            let status = peer.and_then(|peer| peer.status.as_ref());
-            status.map_or(Epoch(0), |status| status.epoch)
-        };
-        in_order(peers, &epoch, former)
+        in_order(peers, &|key| sources.epoch_of(key), former)
     }
 
     async fn copy(
         &self,
-        source: &Source,
+        session: &Session,
         unfinished: Option<UnfinishedCopy>,
         progress: &watch::Sender<Option<Progress>>,
         stop: &CancellationToken,
     ) -> Result<Height, Failure> {
-        let former = unfinished.filter(|copy| copy.peer.is_none_or(|peer| peer == source.peer));
-        let opened = self.open(source, former.map(|copy| copy.height));
+        let former = unfinished.filter(|copy| copy.peer.is_none_or(|peer| peer == session.peer));
+        let opened = self.open(session, former.map(|copy| copy.height));
         let opened = stop.run_until_cancelled(opened).await;
         let copy = opened.ok_or(Failure::Stopped)??;
-        let copy = fetch(copy, source, progress, stop).await?;
+        let copy = fetch(copy, session, progress, stop).await?;
         let engine = self.engine.clone();
         let adopted = tokio::task::spawn_blocking(move || engine.adopt(copy)).await?;
         adopted.ok_or(Failure::NotServed)
     }
 
     /// Finds out which state the peer serves, verifies its block, and opens the store of the copy.
-    async fn open(&self, source: &Source, former: Option<Height>) -> Result<StateCopy, Failure> {
+    async fn open(&self, session: &Session, former: Option<Height>) -> Result<StateCopy, Failure> {
         let trusted = self.trust.epoch().await;
-        let head = source.head(self.chain.spec(), former, trusted).await?;
+        let head = session.head(self.chain.spec(), former, trusted).await?;
         let height = head.proof.height();
-        self.check_own(source, height).await?;
+        self.check_own(session, height).await?;
         if self.chain.lacks_state() {
-            source.check_genesis(self.chain.spec()).await?;
+            session.check_genesis(self.chain.spec()).await?;
         }
-        self.check_trusted(source, &head).await?;
-        let walk = self.walk(source, &head, trusted).await?;
-        let receipts = source.receipts(height).await?;
+        self.check_trusted(session, &head).await?;
+        let walk = self.walk(session, &head, trusted).await?;
+        let receipts = session.receipts(height).await?;
         let of_head = receipts
             .iter()
             .map(|receipts| (height, receipts.clone()))
             .collect();
-        let failures = super::failures::fetch(&self.chain, &source.network, source.peer, of_head)
-            .await
-            .map_err(Failure::Request)?;
+        let failures =
+            super::failures::fetch(&self.chain, &session.sources, &session.source, of_head)
+                .await
+                .map_err(Failure::Request)?;
         let copy = tokio::task::spawn_blocking(move || walk.copy(&head, receipts.as_ref()));
         let mut copy = copy.await??;
         if let Some(encoded) = failures.get(&height) {
@@ -301,7 +284,7 @@ impl Copier {
     }
 
     /// Checks that the peer has this node's last block, too: no block that begins an epoch need stand above a fork.
-    async fn check_own(&self, source: &Source, served: Height) -> Result<(), Failure> {
+    async fn check_own(&self, session: &Session, served: Height) -> Result<(), Failure> {
         let own = self.chain.head();
         let height = own.height();
         if height >= served {
@@ -310,7 +293,7 @@ impl Copier {
         if height == self.chain.origin().height() {
             return Ok(());
         }
-        let blocks = source.blocks(height, 1).await?;
+        let blocks = session.blocks(height, 1).await?;
         match blocks.first() {
             Some(found) if !Lineage::new(height, own.hash).ends_with(&found.block) => {
                 Err(CopyFault::OtherChain(height).into())
@@ -321,7 +304,7 @@ impl Copier {
     }
 
     /// Checks that the block whose state is served stands above the one that the operator trusts, by all blocks between them.
-    async fn check_trusted(&self, source: &Source, head: &RawBlock) -> Result<(), Failure> {
+    async fn check_trusted(&self, session: &Session, head: &RawBlock) -> Result<(), Failure> {
         let Some(trusted) = self.trust.block() else {
             return Ok(());
         };
@@ -333,7 +316,7 @@ impl Copier {
         while lineage.height() < served {
             let (next, left) = (lineage.height().next(), served.0 - lineage.height().0);
             let count = left.min(MAX_SYNC_BLOCKS as u64);
-            let blocks = source.blocks(next, count as u32).await?;
+            let blocks = session.blocks(next, count as u32).await?;
             if blocks.is_empty() {
                 return Err(Failure::NotServed);
             }
@@ -344,7 +327,7 @@ impl Copier {
             });
             lineage = followed.await?.ok_or(Failure::Untrusted(trusted.height))?;
             // The peer stops serving a state that nobody asks for.
-            source.ask(&SnapshotRequest::Head(Some(served))).await?;
+            session.ask(&SnapshotRequest::Head(Some(served))).await?;
         }
         match lineage.ends_with(&head.block) {
             true => Ok(()),
@@ -356,16 +339,16 @@ impl Copier {
     /// would stay in the log, and the node would not vote before it stood above them.
     async fn walk(
         &self,
-        source: &Source,
+        session: &Session,
         head: &RawBlock,
         trusted: Epoch,
     ) -> Result<EpochWalk, Failure> {
         let (served, raw) = (head.proof.height(), head.clone());
         // A peer could serve every block of the chain here, one by one.
-        let mut speed = Speed::of(source);
+        let mut speed = Speed::of(session);
         let mut survey = EpochSurvey::new(self.chain.spec().clone());
-        while let Some(blocks) = source.epochs(served, survey.height()).await? {
-            speed.check(source)?;
+        while let Some(blocks) = session.epochs(served, survey.height()).await? {
+            speed.check(session)?;
             let followed = tokio::task::spawn_blocking(move || {
                 let mut blocks = blocks.iter();
                 blocks.try_for_each(|block| survey.follow(block))?;
@@ -384,8 +367,8 @@ impl Copier {
             }));
         }
         let mut walk = EpochWalk::new(self.chain.clone()).through(blocks);
-        while let Some(blocks) = source.epochs(served, walk.height()).await? {
-            speed.check(source)?;
+        while let Some(blocks) = session.epochs(served, walk.height()).await? {
+            speed.check(session)?;
             let followed = tokio::task::spawn_blocking(move || {
                 let mut blocks = blocks.iter();
                 blocks.try_for_each(|block| walk.follow(block))?;
@@ -393,7 +376,7 @@ impl Copier {
             });
             walk = followed.await??;
         }
-        Ok(walk.of_peer(source.peer, trusted))
+        Ok(walk.of_peer(session.peer, trusted))
     }
 }
 
@@ -418,16 +401,16 @@ struct Speed {
 
 impl Speed {
     /// Starts to measure.
-    fn of(source: &Source) -> Self {
+    fn of(session: &Session) -> Self {
         Self {
             since: Instant::now(),
-            before: source.received(),
+            before: session.received(),
         }
     }
 
     /// Fails if the peer is too slow.
-    fn check(&mut self, source: &Source) -> Result<(), Failure> {
-        match self.is_too_low(Instant::now(), source.received()) {
+    fn check(&mut self, session: &Session) -> Result<(), Failure> {
+        match self.is_too_low(Instant::now(), session.received()) {
             true => Err(Failure::Slow),
             false => Ok(()),
         }
@@ -447,24 +430,24 @@ impl Speed {
 /// Fetches and writes all parts of a state. What has arrived is saved when `stop` is cancelled.
 async fn fetch(
     mut copy: StateCopy,
-    source: &Source,
+    session: &Session,
     progress: &watch::Sender<Option<Progress>>,
     stop: &CancellationToken,
 ) -> Result<StateCopy, Failure> {
     let head = copy.height();
-    let mut speed = Speed::of(source);
+    let mut speed = Speed::of(session);
     let mut open: JoinSet<(PartRequest, Result<SnapshotAnswer, Failure>)> = JoinSet::new();
     loop {
         while open.len() < OPEN_PARTS
             && let Some(part) = copy.next_request()
         {
-            let source = source.clone();
+            let session = session.clone();
             open.spawn(async move {
                 let request = SnapshotRequest::Part {
                     head,
                     part: part.clone(),
                 };
-                (part, source.ask(&request).await)
+                (part, session.ask(&request).await)
             });
         }
         let Some(ended) = stop.run_until_cancelled(open.join_next()).await else {
@@ -489,7 +472,7 @@ async fn fetch(
         });
         copy = taken.await??;
         progress.send_replace(Some(copy.progress()));
-        if speed.check(source).is_err() && !copy.is_complete() {
+        if speed.check(session).is_err() && !copy.is_complete() {
             // Where no other peer gives a state, this one goes on later.
             save(copy).await?;
             return Err(Failure::Slow);
@@ -503,30 +486,10 @@ async fn save(mut copy: StateCopy) -> Result<(), Failure> {
     Ok(saved.await?.map_err(CopyFault::from)?)
 }
 
-/// Sends a request again while the peer declines it: it answers a few at a time, and others ask, too.
-///
-/// # Errors
-/// That of the last attempt.
-pub async fn repeat_declined<T, F>(request: impl Fn() -> F) -> Result<T, RequestError>
-where
-    F: Future<Output = Result<T, RequestError>>,
-{
-    let mut attempts = 1;
-    loop {
-        match request().await {
-            Err(RequestError::Declined { .. } | RequestError::Busy) if attempts < MAX_ATTEMPTS => {
-                attempts += 1;
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-            answer => return answer,
-        }
-    }
-}
-
 /// Answers a peer that copies this node's state, from bytes to bytes; `None` when it has to ask elsewhere.
-pub fn serve(chain: &Chain, request: &[u8]) -> Option<Bytes> {
+pub fn serve(chain: &Chain, request: &[u8], requester: Requester) -> Option<Bytes> {
     let request = SnapshotRequest::try_from_slice(request).ok()?;
-    match chain.serve_snapshot(&request) {
+    match chain.serve_snapshot(&request, requester) {
         Ok(answer) => {
             let answer = borsh::to_vec(&answer?).expect("writing to a Vec does not fail");
             Some(answer.into())

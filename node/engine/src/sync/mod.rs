@@ -2,11 +2,11 @@
 //!
 //! [`state`] is pure: its inputs are the claims and answers of peers and the height of the chain; it
 //! decides which blocks to request from which peer, which to apply, and which peers to charge.
-//! [`runner`] performs these actions: it asks over the network, applies on a blocking thread, and
+//! [`runner`] performs these actions: it asks [sources](Source), applies on a blocking thread, and
 //! serves blocks.
 //!
 //! ```text
-//!  statuses, Behind, Committed ─► state ─► Request ─► network ─► Answer ─► state ─► Apply ─► Applier
+//!  statuses, Behind, Committed ─► state ─► Request ─► source ─► Answer ─► state ─► Apply ─► Applier
 //! ```
 //!
 //! - Ranges are fetched from several peers at once while earlier ones are applied; they are applied in
@@ -26,12 +26,15 @@
 mod copy;
 mod failures;
 mod runner;
+mod sources;
 mod state;
 mod status;
 mod trust;
 
-pub use copy::{Copier, SyncMode, repeat_declined, serve as serve_snapshot};
+pub use copy::{Copier, SyncMode, serve as serve_snapshot};
 pub use failures::add_failures;
 pub use runner::{Applier, ApplyError, ApplyFault, BlockSource, SyncFatal, SyncHandle, start};
+pub(crate) use sources::of_peer;
+pub use sources::{Answer, Offer, Source, SourceError, Sources, repeat_declined};
 pub use status::SyncStatus;
 pub use trust::Trust;

@@ -1,16 +1,17 @@
 //! The task that performs the actions of [`State`].
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use alloy_primitives::Bytes;
-use axolotl_chain::Rejection;
+use axolotl_chain::{Rejection, Requester};
 use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
-    BlocksReply, Network, RequestError, SyncBlock,
+    BlocksReply, SyncBlock,
     limits::{MAX_SYNC_BLOCKS, SYNC_ANSWER_TARGET_BYTES},
 };
 use tokio::{
@@ -21,6 +22,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    SourceError, Sources,
     copy::{Copied, Copier},
     state::{Action, Input, RequestId, State},
     status::SyncStatus,
@@ -30,6 +32,8 @@ use super::{
 const INPUT_QUEUE: usize = 1_024;
 /// Requests of peers that are being served; further ones are declined, the peers ask elsewhere.
 const MAX_SERVING: usize = 4;
+/// Further requests of approved nodes that copy the state: other peers cannot crowd them out.
+const RESERVED_SERVING: usize = 2;
 /// Interval at which timeouts are checked while blocks are missing.
 const TICK: Duration = Duration::from_millis(100);
 /// Time that sync has to end: some megabytes of a copied state are written within a second, and the node has other things to
@@ -88,12 +92,17 @@ pub trait BlockSource: Send + Sync + 'static {
     /// first is given whatever its size. Empty when there is none. Called on a blocking thread.
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock>;
 
+    /// As [`Self::blocks`], for a peer that accepts unverified certificates.
+    fn old_blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
+        self.blocks(first, count, max_bytes)
+    }
+
     /// The receipts of a durable block as they are stored, if they are there. Called on a blocking thread.
     fn receipts(&self, height: Height) -> Option<Bytes>;
 
     /// The answer to a peer that copies the state ([`super::serve_snapshot`]), if this node serves it. Called on a blocking
     /// thread.
-    fn snapshot(&self, request: &[u8]) -> Option<Bytes>;
+    fn snapshot(&self, request: &[u8], requester: Requester) -> Option<Bytes>;
 }
 
 /// A fatal error of sync. The process must end.
@@ -116,6 +125,8 @@ pub struct SyncHandle {
     status: watch::Receiver<SyncStatus>,
     source: Arc<dyn BlockSource>,
     serving: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
+    approved: watch::Sender<BTreeSet<PublicKey>>,
 }
 
 impl SyncHandle {
@@ -158,15 +169,20 @@ impl SyncHandle {
     }
 
     /// Answers a peer's request for blocks. Requests beyond the limit are declined.
-    pub fn serve(&self, first: Height, count: u32, reply: BlocksReply) {
+    pub fn serve(&self, first: Height, count: u32, unverified: bool, reply: BlocksReply) {
         let count = (count as usize).min(MAX_SYNC_BLOCKS);
-        self.read(move |source| reply.send(source.blocks(first, count, SYNC_ANSWER_TARGET_BYTES)));
+        self.read(Requester::Other, move |source| {
+            reply.send(match unverified {
+                true => source.old_blocks(first, count, SYNC_ANSWER_TARGET_BYTES),
+                false => source.blocks(first, count, SYNC_ANSWER_TARGET_BYTES),
+            });
+        });
     }
 
     /// Answers a peer's request for the receipts of blocks, within the same limit. The answer ends before the first block whose
     /// receipts are not there, or when it is full.
     pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
-        self.read(move |source| {
+        self.read(Requester::Other, move |source| {
             let (mut found, mut bytes) = (Vec::new(), 0);
             for height in (first.0..).take(count as usize) {
                 let Some(receipts) = source.receipts(Height(height)) else {
@@ -182,13 +198,26 @@ impl SyncHandle {
         });
     }
 
-    /// Answers a peer that copies the state, within the same limit.
-    pub fn serve_snapshot(&self, request: Bytes, reply: BlocksReply) {
-        self.read(move |source| reply.send_items(source.snapshot(&request)));
+    /// Replaces the peers whose state sync comes first: see [`Requester::Approved`].
+    pub fn set_approved(&self, peers: BTreeSet<PublicKey>) {
+        self.approved.send_replace(peers);
     }
 
-    fn read(&self, answer: impl FnOnce(&dyn BlockSource) + Send + 'static) {
-        let Ok(permit) = self.serving.clone().try_acquire_owned() else {
+    /// Answers a peer that copies the state, within the same limit unless it is approved.
+    pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
+        let requester = match self.approved.borrow().contains(peer) {
+            true => Requester::Approved,
+            false => Requester::Other,
+        };
+        self.read(requester, move |source| {
+            reply.send_items(source.snapshot(&request, requester));
+        });
+    }
+
+    fn read(&self, requester: Requester, answer: impl FnOnce(&dyn BlockSource) + Send + 'static) {
+        let reserved = (requester == Requester::Approved).then_some(&self.reserved);
+        let mut pools = reserved.into_iter().chain([&self.serving]);
+        let Some(permit) = pools.find_map(|pool| Arc::clone(pool).try_acquire_owned().ok()) else {
             return;
         };
         let source = self.source.clone();
@@ -211,7 +240,7 @@ fn raise(sender: &watch::Sender<Height>, height: Height) {
 /// Starts sync. The task ends when `shutdown` is cancelled, after the batch that is being applied. Without `copier` every
 /// block is fetched and applied.
 pub fn start(
-    network: Network,
+    sources: Sources,
     applier: Arc<dyn Applier>,
     source: Arc<dyn BlockSource>,
     copier: Option<Copier>,
@@ -227,7 +256,7 @@ pub fn start(
         ..SyncStatus::default()
     });
     let runner = Runner {
-        network,
+        sources,
         applier,
         state: match &copier {
             Some(copier) => State::new(tip).copying(copier.mode, copier.chain.origin()),
@@ -256,14 +285,16 @@ pub fn start(
         status,
         source,
         serving: Arc::new(Semaphore::new(MAX_SERVING)),
+        reserved: Arc::new(Semaphore::new(RESERVED_SERVING)),
+        approved: watch::Sender::default(),
     };
     (handle, task)
 }
 
-type Answer = (RequestId, Result<Vec<SyncBlock>, RequestError>);
+type Answer = (RequestId, Result<Vec<SyncBlock>, SourceError>);
 
 struct Runner {
-    network: Network,
+    sources: Sources,
     applier: Arc<dyn Applier>,
     state: State,
     copier: Option<Copier>,
@@ -348,10 +379,9 @@ impl Runner {
                     from,
                     count,
                 } => {
-                    let network = self.network.clone();
-                    self.requests.spawn(async move {
-                        (id, network.request_blocks(peer, from, count).await)
-                    });
+                    let source = self.sources.peer(peer);
+                    self.requests
+                        .spawn(async move { (id, source.blocks(from, count).await) });
                 }
                 Action::Apply(blocks) => {
                     let applier = self.applier.clone();
@@ -359,18 +389,17 @@ impl Runner {
                 }
                 Action::Copy(peers) => {
                     if let Some(copier) = self.copier.clone() {
-                        let (network, copied) = (self.network.clone(), self.copied.clone());
-                        let copy = copier.run(network, peers, copied, self.shutdown.clone());
+                        let (sources, copied) = (self.sources.clone(), self.copied.clone());
+                        let copy = copier.run(sources, peers, copied, self.shutdown.clone());
                         self.copying.spawn(copy);
                     }
                 }
-                Action::Charge(peer, fault) => self.network.report(peer, fault),
+                Action::Charge(peer, fault) => self.sources.peer(peer).charge(fault),
                 Action::Refresh(peer) => {
                     if self.refreshing.len() < super::state::MAX_PEERS {
-                        let network = self.network.clone();
-                        // The answer comes as an event, like every status.
+                        let source = self.sources.peer(peer);
                         self.refreshing.spawn(async move {
-                            let _ = network.request_status(peer).await;
+                            let _ = source.refresh().await;
                         });
                     }
                 }

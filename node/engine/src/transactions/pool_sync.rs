@@ -8,12 +8,12 @@ use std::time::Duration;
 use alloy_primitives::{Bytes, keccak256};
 use alloy_rlp::{RlpDecodable, RlpEncodable};
 use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
-use axolotl_network::{BlocksReply, Fault, RequestError};
+use axolotl_network::{BlocksReply, Fault};
 use axolotl_txpool::DropReason;
 use tokio::time::{error::Elapsed, timeout};
 
 use super::{Content, Transactions};
-use crate::sync::repeat_declined;
+use crate::sync::{SourceError, of_peer, repeat_declined};
 
 /// Most transactions in a page.
 const PAGE_COUNT: usize = 1_024;
@@ -47,7 +47,7 @@ struct Page {
 pub enum PoolSyncError {
     /// A request failed.
     #[error(transparent)]
-    Request(#[from] RequestError),
+    Request(#[from] SourceError),
     /// The peer is slow, or far ahead.
     #[error("timed out")]
     Timeout(#[from] Elapsed),
@@ -124,7 +124,8 @@ async fn fetch(
     cursor: Cursor,
 ) -> Result<Option<Page>, PoolSyncError> {
     let request = alloy_rlp::encode(cursor);
-    let Some(answer) = repeat_declined(|| handle.network.request_pool(peer, &request)).await?
+    let Some(answer) =
+        repeat_declined(|| of_peer(handle.network.request_pool(peer, &request))).await?
     else {
         return Ok(None);
     };

@@ -330,3 +330,24 @@ fn timers_are_checked_at_their_deadlines_and_every_tick_while_a_peer_is_missing(
     peers.disconnected(due, &key(1), connection(1));
     assert_eq!(peers.next_check(due), due + TICK);
 }
+
+#[test]
+fn a_peer_that_may_be_gone_is_not_dialled_for_ever() {
+    let mut now = Instant::now();
+    let mut peers = peers(now);
+    peers.set_allowed(now, &list(&[(1, &[A]), (2, &[A])]));
+    peers.set_optional(&BTreeSet::from([key(1)]));
+    let mut dialled = Vec::new();
+    for _ in 0..100 {
+        now += 2 * DIAL_BACKOFF_MAX;
+        for (key, _) in peers.dials(now) {
+            peers.dial_failed(now, &key);
+            dialled.push(key);
+        }
+    }
+    let count = |seed| dialled.iter().filter(|one| **one == key(seed)).count();
+    assert_eq!((count(1), count(2)), (10, 100));
+    assert!(peers.admitted(now, &key(1)));
+    peers.set_optional(&BTreeSet::new());
+    assert_eq!(peers.dials(now + 2 * DIAL_BACKOFF_MAX).len(), 2);
+}

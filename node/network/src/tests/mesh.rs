@@ -184,6 +184,7 @@ async fn the_largest_messages_pass() {
     let (from, first, count, reply) = nodes[1]
         .expect("request for blocks", |event| match event {
             NetworkEvent::BlocksWanted {
+                unverified: false,
                 from,
                 first,
                 count,

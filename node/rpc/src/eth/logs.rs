@@ -63,7 +63,16 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     }
     need_blocks(rpc, from, to)?;
     let mut search = Search::new(rpc, query, from)?;
-    match search.run(to, usize::MAX)? {
+    // Backfill writes a block before its entries in the index, so one below the oldest is read directly.
+    let is_single = from.max(rpc.origin_height() + 1) >= to;
+    let limit = match is_single && to < rpc.chain().oldest_block().0 {
+        true => {
+            search.next = to;
+            search.append_block(to)?
+        }
+        false => search.run(to, usize::MAX)?,
+    };
+    match limit {
         None => search.finish(),
         Some(limit) => Err(search.refusal(limit)),
     }

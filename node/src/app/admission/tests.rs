@@ -24,6 +24,7 @@ fn entry(seed: u8, addresses: &[&str]) -> PeerEntry {
 #[test]
 fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
     let registered = Registered {
+        joining: BTreeSet::new(),
         barred: BTreeSet::new(),
         admitted: addresses(&[(1, &["signed1"]), (3, &["signed3"])]),
         hints: addresses(&[
@@ -62,6 +63,7 @@ fn registered_keys_displace_neither_members_nor_settings() {
         PublicKey(key)
     };
     let registered = Registered {
+        joining: BTreeSet::new(),
         barred: BTreeSet::new(),
         admitted: (0..MAX_ALLOWED_PEERS)
             .map(|i| (numbered(i), Vec::new()))
@@ -94,6 +96,7 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
         volume_id: VolumeId([k; 16]),
     });
     let registered = Registered {
+        joining: BTreeSet::new(),
         barred: [&seated, &drafted, &other]
             .map(|node| node.public_key)
             .into(),
@@ -114,4 +117,16 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
         .iter()
         .filter(|key| is_barred(key, &validators, &Sets::new(), &drafted, &registered));
     assert!(barred.eq([&other.public_key]));
+}
+
+#[test]
+fn only_peers_that_nothing_needs_and_nobody_hears_are_optional() {
+    let [member, heard, replaced] = [1, 2, 3].map(|byte| PublicKey([byte; 32]));
+    let admitted = Addresses::from([member, heard, replaced].map(|key| (key, Vec::new())));
+    let registered = Registered {
+        hints: Addresses::from([(heard, Vec::new())]),
+        ..Registered::default()
+    };
+    let found = optional(&admitted, &BTreeSet::from([member]), &registered);
+    assert_eq!(found, BTreeSet::from([replaced]));
 }

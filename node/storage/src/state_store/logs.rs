@@ -10,7 +10,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, keccak256};
 use axolotl_ledger::Receipt;
-use redb::WriteTransaction;
+use redb::{ReadableTable, WriteTransaction};
 
 use super::{StoreError, base::Base};
 use crate::schema::LOGS;
@@ -105,6 +105,37 @@ pub(super) fn add(
     Ok(())
 }
 
+/// Adds the logs of one block whose neighbours are indexed already. A search relies on entries that do not overlap.
+pub(super) fn add_late(
+    write: &WriteTransaction,
+    height: u64,
+    terms: &BTreeSet<LogTerm>,
+) -> Result<(), redb::Error> {
+    let mut table = write.open_table(LOGS)?;
+    for term in terms {
+        let mut heights = BTreeSet::from([height]);
+        let (lo, hi) = (term.key(0), term.key(height));
+        if let Some(entry) = table.range::<&[u8; 16]>(&lo..=&hi)?.next_back() {
+            let (key, distances) = entry?;
+            let mut before = Vec::new();
+            decode(first_of(key.value()), distances.value(), &mut |one| {
+                before.push(one);
+            });
+            if before.last() >= Some(&height) {
+                heights.extend(before);
+            }
+        }
+        let heights = Vec::from_iter(heights);
+        table.insert(&term.key(heights[0]), encode(&heights).as_slice())?;
+    }
+    Ok(())
+}
+
+/// Returns the first height of the entry with this key.
+fn first_of(key: &[u8; 16]) -> u64 {
+    u64::from_be_bytes(*key.last_chunk().expect("a key has 16 bytes"))
+}
+
 impl Base {
     /// Calls `f` with the heights of a range whose blocks may hold such logs, ascending.
     ///
@@ -128,9 +159,7 @@ impl Base {
         let range = self.logs.range::<&[u8; 16]>(&first..=&last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, distances) = entry.map_err(|e| self.failed(e))?;
-            let first = key.value().last_chunk().expect("a key has 16 bytes");
-            let first = u64::from_be_bytes(*first);
-            decode(first, distances.value(), &mut |height| {
+            decode(first_of(key.value()), distances.value(), &mut |height| {
                 if heights.contains(&height) {
                     f(height);
                 }

@@ -136,6 +136,8 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         damage: None,
         past_halt: None,
         epoch_ends: Vec::new(),
+        floor: None,
+        gaps: axolotl_common::BlockRanges::default(),
         tls_expiry: None,
         proposal: None,
         pool_epoch: None,

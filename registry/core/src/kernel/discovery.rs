@@ -82,6 +82,11 @@ pub(crate) fn health(
         wanted_ends: trusted
             .map(|head| state.certificates.wanted_from(key, head.epoch))
             .unwrap_or_default(),
+        readers: Vec::new(),
+        joining: match trusted {
+            Some(_) => joining(state, now),
+            None => Vec::new(),
+        },
         certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted,
@@ -95,6 +100,19 @@ pub(crate) fn health(
         role: state.role(&node.record),
         heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, is_awaited(state, node)),
     })
+}
+
+/// Returns the keys of the nodes that may get a seat, report, and have not caught up.
+fn joining(state: &State, now: Now) -> Vec<PublicKey> {
+    let is_joining = |node: &&Node| {
+        let is_heard = node
+            .live
+            .heard
+            .is_some_and(|at| now < at + state.rules.timings.unhealthy_after);
+        is_heard && node.live.caught_up_since.is_none() && state.is_trusted(&node.record)
+    };
+    let nodes = state.nodes.all().values().filter(is_joining);
+    nodes.map(|node| node.record.public_key).collect()
 }
 
 pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {

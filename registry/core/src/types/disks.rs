@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use axolotl_common::NodeId;
+use axolotl_common::{BlockRanges, NodeId};
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
@@ -49,13 +49,19 @@ pub enum DiskEvent {
         /// The requested size, MiB.
         mib: u64,
     },
+    /// An operator gave up blocks that no running node holds.
+    HistoryLossAccepted {
+        /// The blocks.
+        blocks: BlockRanges,
+    },
 }
 
 impl DiskEvent {
-    /// Returns the node that the event concerns.
-    pub fn node(&self) -> &NodeId {
+    /// Returns the node that the event concerns, if any.
+    pub fn node(&self) -> Option<&NodeId> {
         match self {
-            Self::FullCopyDesignated { node } | Self::VolumeExpanding { node, .. } => node,
+            Self::FullCopyDesignated { node } | Self::VolumeExpanding { node, .. } => Some(node),
+            Self::HistoryLossAccepted { .. } => None,
         }
     }
 }
@@ -67,6 +73,9 @@ impl fmt::Display for DiskEvent {
                 f,
                 "{node} is now a full copy: it keeps every block, whatever its DATA_BUDGET"
             ),
+            Self::HistoryLossAccepted { blocks } => {
+                write!(f, "the operator accepted the loss of {blocks}")
+            }
             Self::VolumeExpanding { node, mib } => {
                 write!(f, "expanding the volume of {node} to {mib} MiB")
             }

@@ -502,7 +502,7 @@ impl Occurrence {
             | Self::Revoked { node } => Some(node),
             Self::NoBlocks { node, .. } | Self::IncidentDetected { node, .. } => node.as_ref(),
             Self::Data(step) => Some(step.node()),
-            Self::Disk(event) => Some(event.node()),
+            Self::Disk(event) => event.node(),
             Self::Upgrade(event) => event.node(),
             Self::Started { .. }
             | Self::StartedForming { .. }

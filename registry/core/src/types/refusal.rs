@@ -209,6 +209,9 @@ pub enum Refusal {
         /// Label of the node.
         node: NodeId,
     },
+    /// The blocks whose loss is to be accepted are not missing.
+    #[error("none of these blocks is known to be missing; see `axolotl status`")]
+    NothingMissing,
     /// Nothing is kept of this node.
     #[error("no data is retained for a removed node {node}; GET /status lists the retained data")]
     NothingKept {

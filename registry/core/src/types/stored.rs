@@ -23,7 +23,9 @@ use super::{
 };
 use crate::{
     features::{
-        backups::types::NewestBackups, history::types::KeptData, maintenance::types::Reservation,
+        backups::types::NewestBackups,
+        history::types::{AcceptedLoss, KeptData},
+        maintenance::types::Reservation,
         upgrades::types::Upgrade,
     },
     mutant,
@@ -162,6 +164,8 @@ pub enum Write {
     Target(StoredTarget),
     /// The number of observers that an operator requested.
     Observers(usize),
+    /// The blocks that are known to be lost.
+    AcceptedLoss(AcceptedLoss),
     /// The newest verified backups.
     Backup(NewestBackups),
     /// The highest block that is known to be final.
@@ -268,6 +272,8 @@ pub struct Stored {
     pub swap: Option<Swap>,
     /// The number of observers that an operator requested.
     pub observers: usize,
+    /// The blocks that are known to be lost.
+    pub accepted_loss: AcceptedLoss,
     /// The newest verified backups.
     pub backup: Option<NewestBackups>,
     /// What the owners of the seats have signed about their nodes.
@@ -355,6 +361,7 @@ impl Stored {
                 self.tokens.remove(id);
             }
             Write::Target(target) => self.target = Some(*target),
+            Write::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
             Write::Observers(requested) => self.observers = *requested,
             Write::Endorsements(all) => self.endorsements = all.clone(),
             Write::EpochEnd(end) => {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 use axolotl_common::{
     KeyPair,
     recovery::{RegistryStart, StartId},
-    tokens::TokenKey,
+    tokens::{Token, TokenKey},
 };
 use axolotl_registry_runtime::NodeFile;
 
@@ -102,6 +102,11 @@ fn objects_are_those_that_are_checked_in() {
         id: StartId([1; 16]),
     };
     let lease = written(&vacant(&options.lease_name()), start, Duration::ZERO, 1_500);
+    let reader = ReaderSpec {
+        node: node.clone(),
+        token: Token::from_shared_secret("the-token-of-a-reader-0123456789").unwrap(),
+        release: None,
+    };
     let objects = [
         ("owner", options.owner()),
         ("lease", lease.unwrap()),
@@ -113,6 +118,7 @@ fn objects_are_those_that_are_checked_in() {
             avoiding(options.pod(&spec, uid, "d16e"), &["machine3"].into()),
         ),
         ("key_pod", options.key_pod(node, uid)),
+        ("reader_pod", options.reader_pod(&reader, uid)),
         ("budget", options.budget("v1", 3)),
         (
             "event",

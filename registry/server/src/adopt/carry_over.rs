@@ -46,6 +46,7 @@ fn writes(old: &Stored, new: &Stored, keeps_target: bool) -> Vec<Write> {
         Write::Nodes(tombstones(old, new, &mut highest)),
         Write::HighestNumber(highest),
         Write::Observers(old.observers),
+        Write::AcceptedLoss(old.accepted_loss.clone()),
         Write::Endorsements(old.endorsements.clone()),
     ];
     if let Some(requested) = old.target.filter(|_| keeps_target) {

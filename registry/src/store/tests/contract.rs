@@ -91,6 +91,7 @@ fn writes() -> Vec<Write> {
         key_destroyed: false,
         release: Release::Time,
         ordered: None,
+        disk: None,
     };
     let vote = |block| {
         let vote = Vote {
@@ -138,6 +139,12 @@ fn writes() -> Vec<Write> {
         }),
         Write::Target(target),
         Write::Observers(2),
+        Write::AcceptedLoss(
+            axolotl_registry_core::features::history::types::AcceptedLoss {
+                blocks: axolotl_common::BlockRanges::of(Height(1), Height(9)),
+                restart: Epoch(3),
+            },
+        ),
         Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
         Write::Maintenance(None),
         Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),

@@ -32,8 +32,10 @@ use axolotl_client::{
 use axolotl_common::{
     KeyPair, Member, NodeId, PublicKey, Round,
     genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
+    key_file,
 };
-use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx};
+use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx, block::encode_record};
+use axolotl_service::user_file;
 use axolotl_storage::{
     DataDir,
     files::{create_private_dir, remove_if_there},
@@ -64,9 +66,17 @@ pub struct FillArgs {
     /// Data directories of the validators, with their keys; a missing one is created with a new key.
     #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
     pub keys: Vec<PathBuf>,
-    /// Public key of the registry that may change the validators.
+    /// Key of the registry that may change the validators: its public key, or its unencrypted key file.
     #[arg(long, value_name = "KEY")]
-    pub authority_key: Option<PublicKey>,
+    pub authority_key: Option<String>,
+    /// Number of epochs after the first, evenly spaced, each with the same validators. --authority-key must be a file.
+    #[arg(
+        long,
+        default_value_t = 0,
+        requires = "authority_key",
+        value_name = "N"
+    )]
+    pub epochs: u64,
     /// Minimum interval between the blocks that nodes add later [default: none].
     #[arg(long, value_parser = options::time, value_name = "TIME")]
     pub min_block_interval: Option<Duration>,
@@ -97,6 +107,7 @@ const FEES: Fees = Fees {
 /// When a directory holds a chain already, the genesis is larger than nodes take, or something cannot be written.
 pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
+    let (authority, signer) = authority(args)?;
     let mut validators = Vec::with_capacity(args.keys.len());
     for (path, number) in args.keys.iter().zip(1..) {
         validators.push(validator(path, number)?);
@@ -104,11 +115,11 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     let (first, others) = validators
         .split_first()
         .context("--keys names no directory")?;
-    let genesis = give_genesis(args, &validators, &first.path().join(DRAFT))?;
+    let genesis = give_genesis(args, &validators, authority, &first.path().join(DRAFT))?;
     let hash = genesis.document.hash();
     // What appears in the directory from here on belongs to the chain, and is the same for every validator.
     let own = names_in(first.path())?;
-    write_blocks(args, &validators, genesis)?;
+    write_blocks(args, &validators, signer.as_ref(), genesis)?;
     let names = names_in(first.path())?;
     let made: Vec<&PathBuf> = names.iter().filter(|name| !own.contains(name)).collect();
     for other in others {
@@ -124,6 +135,7 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     if args.output.json {
         output::print_json(&json!({
             "blocks": args.blocks,
+            "epochs": args.epochs,
             "accounts": args.accounts,
             "slots": args.slots,
             "genesis_hash": hash,
@@ -166,6 +178,28 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the public key of the authority, and the key pair if it was given.
+fn authority(args: &FillArgs) -> anyhow::Result<(Option<PublicKey>, Option<KeyPair>)> {
+    ensure!(
+        args.epochs <= args.blocks / 2,
+        "--epochs: at most half of --blocks"
+    );
+    let Some(given) = &args.authority_key else {
+        return Ok((None, None));
+    };
+    if let Ok(public) = given.parse() {
+        ensure!(
+            args.epochs == 0,
+            "--epochs needs the authority's signature: pass its key file to --authority-key"
+        );
+        return Ok((Some(public), None));
+    }
+    let read = || anyhow::Ok(key_file::read(&user_file::read(Path::new(given))?, None)?);
+    let key = read()
+        .with_context(|| format!("--authority-key {given}: expected a public key or a key file"))?;
+    Ok((Some(key.public()), Some(key)))
+}
+
 /// Opens the data directory of a validator that has no chain yet.
 fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
     let mut data = DataDir::open(path)?;
@@ -184,6 +218,7 @@ fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
 fn give_genesis(
     args: &FillArgs,
     validators: &[DataDir],
+    authority: Option<PublicKey>,
     draft: &Path,
 ) -> anyhow::Result<GenesisHead> {
     let member = |data: &DataDir| {
@@ -201,7 +236,7 @@ fn give_genesis(
     let interval = args.min_block_interval.unwrap_or_default();
     let axolotl = serde_json::from_value(json!({
         "validators": members,
-        "authorityKey": args.authority_key,
+        "authorityKey": authority,
         "timing": { "minBlockIntervalMs": u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) },
     }))?;
     genesis::write(&mut text, &axolotl, timestamp, args.accounts, args.slots)?;
@@ -221,6 +256,7 @@ fn give_genesis(
 fn write_blocks(
     args: &FillArgs,
     validators: &[DataDir],
+    authority: Option<&KeyPair>,
     genesis: GenesisHead,
 ) -> anyhow::Result<()> {
     let keys: Vec<KeyPair> = validators.iter().map(|data| data.key().clone()).collect();
@@ -243,7 +279,7 @@ fn write_blocks(
                 }
             }
         });
-        append_all(args, &writer, &keys, blocks)
+        append_all(args, &writer, &keys, authority, blocks)
     })?;
     writer.close()
 }
@@ -255,18 +291,25 @@ fn append_all(
     args: &FillArgs,
     writer: &BlockWriter,
     keys: &[KeyPair],
+    authority: Option<&KeyPair>,
     blocks: Receiver<Signed>,
 ) -> anyhow::Result<()> {
     let tip = writer.chain().tip();
     let signers = &keys[..tip.validators.quorum()];
     let bar = output::bar(args.blocks);
+    // The last block begins no epoch: a registry waits for the first block of each.
+    let spacing = args.blocks / (args.epochs + 1);
     for (height, transactions) in (1..).zip(blocks) {
+        let is_due = height % spacing == 0 && height / spacing <= args.epochs;
+        let record = authority
+            .filter(|_| is_due)
+            .map(|key| writer.next_record(key));
         let term = (height - 1) / DEFAULT_LEADER_TERM_BLOCKS;
         let leader = &keys[(term % keys.len() as u64) as usize];
         let attributes = BlockAttributes {
             timestamp: tip.header.timestamp + height,
             builder: leader.public(),
-            requests: Vec::new(),
+            requests: record.iter().map(encode_record).collect(),
         };
         writer
             .append(attributes, transactions?, Round(0), signers)

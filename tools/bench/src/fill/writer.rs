@@ -6,8 +6,8 @@ use alloy_primitives::B256;
 use anyhow::{bail, ensure};
 use axolotl_chain::{Chain, GenesisState, StorageOptions};
 use axolotl_common::{
-    CommitCertificate, Hash, Height, KeyPair, Round, VoteKind, certificate::vote_sign_bytes,
-    genesis::GenesisDocument,
+    CommitCertificate, Epoch, EpochRecord, Hash, Height, KeyPair, Round, SignedRecord, VoteKind,
+    certificate::vote_sign_bytes, genesis::GenesisDocument, membership::RecordKind,
 };
 use axolotl_ledger::{BlockAttributes, ChainSpec, SkipReason, Tx, TxSource, Unlimited};
 use axolotl_storage::{DataDir, genesis_file::GenesisHead};
@@ -58,6 +58,22 @@ impl BlockWriter {
     /// Returns the chain, to be read.
     pub fn chain(&self) -> &Chain {
         &self.chain
+    }
+
+    /// Returns the record of a next epoch with the same validators, for the block above the tip.
+    pub(super) fn next_record(&self, authority: &KeyPair) -> SignedRecord {
+        let tip = self.chain.tip();
+        let record = EpochRecord {
+            number: Epoch(tip.validators.epoch().0 + 1),
+            kind: RecordKind::Planned,
+            succeeds: tip.validators.record_hash(),
+            members: tip.validators.members().to_vec(),
+            base_height: tip.height(),
+            expiry_height: None,
+            handover: None,
+            ownership: None,
+        };
+        record.sign(&self.chain.spec().chain, authority)
     }
 
     /// Appends a block with these transactions in this order, and the certificate that these signers give it in a

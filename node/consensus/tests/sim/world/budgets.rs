@@ -31,8 +31,8 @@ fn is_copy_below(node: &Node, below: Height) -> bool {
 impl World {
     /// Returns what a node reports about its blocks.
     pub(super) fn history_report(&self, node: usize) -> Option<HistoryReport> {
-        self.machine.has_budgets.then_some(HistoryReport {
-            budget: Some(DataBudget {
+        Some(HistoryReport {
+            budget: self.machine.has_budgets.then_some(DataBudget {
                 limit_bytes: 1 << 30,
                 used_bytes: 2 << 30,
             }),

@@ -3,11 +3,18 @@
 //!
 //! Only the chain is taken over: the consensus log with the seal, the promises and the staged draft stay.
 
-use axolotl_common::{EpochRecord, PublicKey};
+use std::{collections::BTreeSet, time::Duration};
+
+use axolotl_common::{BlockRanges, EpochRecord, ProcessId, PublicKey, registry_api::HistoryOffer};
 use rand::{Rng, seq::IndexedRandom};
 
-use super::{Event, World};
-use crate::sim::{invariants::Violation, ledger::Chain, net::Micros, node::Node};
+use super::{Event, World, fleet::number};
+use crate::sim::{
+    invariants::Violation,
+    ledger::Chain,
+    net::Micros,
+    node::{Node, Reply},
+};
 
 /// Pause before a node looks again for one that has the older blocks.
 const PAUSE: Micros = 3_000_000;
@@ -21,6 +28,8 @@ pub(crate) struct Copying {
     pub(crate) takes: Micros,
     /// Longest time after which a node fetches the older blocks.
     pub(crate) lacks_for: Micros,
+    /// Whether the nodes share a disk that has no room for another one.
+    pub(crate) is_crowded: bool,
 }
 
 impl World {
@@ -105,21 +114,63 @@ impl World {
         let hash = |chain: &Chain| chain.at(oldest).map(|stored| stored.hash);
         let has_older = |other: &&Node| {
             let chain = &other.disk.chain;
-            other.running.is_some()
-                && self.net.joins(node, other.number)
+            let is_peer = other.running.is_some() && self.net.joins(node, other.number);
+            (is_peer || self.machine.readers.contains(&other.number))
                 && chain.oldest < oldest
                 && hash(chain) == hash(own)
         };
         let others = self.nodes.iter().filter(has_older);
         let best = others.min_by_key(|other| other.disk.chain.oldest);
-        if let Some(older) = best.map(|other| other.disk.chain.clone()) {
+        if let Some((older, runs)) =
+            best.map(|other| (other.disk.chain.clone(), other.running.is_some()))
+        {
             self.nodes[node].disk.chain.fill(&older);
-            self.count("older blocks fetched");
+            self.count(if runs {
+                "older blocks fetched"
+            } else {
+                "older blocks restored"
+            });
         }
         if !self.nodes[node].disk.chain.holds_all() {
             let boot = self.nodes[node].boot;
             self.after(PAUSE, Event::Backfill { node, boot });
         }
+    }
+
+    /// Runs the readers that the registry wants, as `registry/src/reconciler.rs` does, and lets each offer what its disk holds.
+    pub(super) fn run_readers(&mut self, which: Reply) {
+        let now = self.now;
+        let holdings =
+            |node: &Node| BlockRanges::of(node.disk.chain.oldest, node.disk.chain.height());
+        let holdings: Vec<BlockRanges> = self.nodes.iter().map(holdings).collect();
+        let Some(process) = self.process(which) else {
+            return;
+        };
+        let (now, core) = (
+            Duration::from_micros(now - process.started),
+            &mut process.core,
+        );
+        let mut readers = BTreeSet::new();
+        for label in core.wanted_readers(now) {
+            let node = number(&label);
+            let offer = HistoryOffer {
+                reader: ProcessId([node as u8; 16]),
+                node: Some(label),
+                holds: Some(holdings[node].clone()),
+            };
+            if core
+                .history_offered(now, offer, true)
+                .is_some_and(|work| !work.missing.is_empty())
+            {
+                readers.insert(node);
+            }
+        }
+        self.machine.readers = readers;
+    }
+
+    /// Returns whether the nodes' disk has no room for another one.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.setup.copying.is_some_and(|copying| copying.is_crowded)
     }
 
     /// Lets every node but the last one drop old blocks, as far as no validator needs them.

@@ -68,6 +68,10 @@ impl World {
         if !running.any(|node| node.disk.chain.height() >= chain.height()) {
             return Some(format!("no running node has block {}", chain.height()));
         }
+        let mut running = self.nodes.iter().filter(|node| node.running.is_some());
+        if !running.any(|node| node.disk.chain.holds_all()) {
+            return Some("no running node has the first block".to_owned());
+        }
         let mut tolerated = status
             .readiness
             .losses

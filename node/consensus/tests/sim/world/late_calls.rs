@@ -107,7 +107,10 @@ impl World {
             Write::Keep(data)
                 if data.ordered > stored.kept.get(&data.node).and_then(|old| old.ordered) =>
             {
-                self.check_closed(which, &data.node)?;
+                // Data without a key is no survivor, and may make room for the nodes of a recovery.
+                if !(self.is_crowded() && (data.key_destroyed || !data.voted)) {
+                    self.check_closed(which, &data.node)?;
+                }
                 match data.ordered {
                     Some(KeptStep::Erase) => self.check_copies(&data.node),
                     _ => Ok(()),

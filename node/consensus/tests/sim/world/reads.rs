@@ -42,13 +42,14 @@ impl World {
             count if observers.contains(&node) => reads / count as u32,
             _ => 0,
         };
-        (reads > 0).then_some(Resources {
+        let is_crowded = self.is_crowded();
+        (reads > 0 || is_crowded).then_some(Resources {
             cpu_percent: 0,
             memory_bytes: 0,
-            disk_free_bytes: DISK,
+            disk_free_bytes: if is_crowded { DISK / 4 } else { DISK },
             disk_total_bytes: DISK,
             disk_id: 0,
-            data_bytes: 0,
+            data_bytes: if is_crowded { DISK / 2 } else { 0 },
             reads: (share > 0).then_some(ReadLoad {
                 per_second: share,
                 p50_ms: 1,

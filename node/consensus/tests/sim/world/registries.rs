@@ -277,6 +277,7 @@ impl World {
         match self.setup.fleet {
             Some(_) => {
                 self.visit(which)?;
+                self.run_readers(which);
                 self.check_green(which)?;
                 self.reconcile(which)
             }

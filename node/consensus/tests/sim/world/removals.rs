@@ -114,7 +114,12 @@ impl World {
                 && down.is_none_or(|since| self.now - since < UNNOTICED)
                 && (oldest.0..=head.0).all(|height| other.disk.chain.at(Height(height)).is_some())
         };
-        let (have, needed) = (self.nodes.iter().filter(holds).count(), 2.max(liars + 1));
+        let needed = if self.is_crowded() {
+            1
+        } else {
+            2.max(liars + 1)
+        };
+        let have = self.nodes.iter().filter(holds).count();
         if head > self.origin.height() && have < needed {
             let what = format!("the data of {label} is removed, and {have} others hold its blocks");
             self.broken("history", what)?;

@@ -7,7 +7,7 @@ use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, KeyPair, Member,
     NodeId, QuorumRule, Round, ValidatorSet, VolumeId, VoteKind, certificate::vote_sign_bytes,
 };
-use axolotl_network::{NetworkConfig, NetworkEvent, PeerStatus};
+use axolotl_network::{Network, NetworkConfig, NetworkEvent, PeerStatus};
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
@@ -132,7 +132,7 @@ impl BlockSource for Store {
         found.map(|block| block.block)
     }
 
-    fn snapshot(&self, _request: &[u8]) -> Option<Bytes> {
+    fn snapshot(&self, _request: &[u8], _: Requester) -> Option<Bytes> {
         None
     }
 }
@@ -174,7 +174,7 @@ impl Node {
         .unwrap();
         let shutdown = CancellationToken::new();
         let (sync, task) = start(
-            network.clone(),
+            Sources::new(network.clone()),
             store.clone(),
             store.clone(),
             None,
@@ -194,7 +194,7 @@ impl Node {
                         reply,
                         ..
                     } => {
-                        handle.serve(first, count, reply);
+                        handle.serve(first, count, false, reply);
                     }
                     NetworkEvent::ReceiptsWanted {
                         first,

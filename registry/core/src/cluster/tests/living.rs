@@ -264,12 +264,11 @@ pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> O
         key_destroyed: true,
         release: Release::None,
         ordered: None,
+        disk: None,
     };
     change(&mut data);
     let keep = state.kernel.rules.keep_replaced;
-    let is_short = state.retention.is_short_of_space();
     state.retention = Retention::restored([data].into_iter(), keep, 0);
-    state.retention.note_space(is_short);
     planning::observe(state, AT, None).kept[0].step
 }
 
@@ -351,7 +350,10 @@ fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
     assert_eq!(kept(&mut state, key_left), Some(KeptStep::DestroyKey));
     let never_voted = |data: &mut KeptData| data.voted = false;
     assert_eq!(kept(&mut state, never_voted), Some(KeptStep::Erase));
-    state.retention.note_space(true);
+    state
+        .kernel
+        .fleet
+        .checked(Some(Notice::new("no_space", "")), AT);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
 
     let archive = |data: &mut KeptData| data.archive = true;

@@ -14,7 +14,10 @@ use axolotl_common::registry_api::{HealthCondition, Notice, Severity, StatusResp
 
 use super::warnings::Warning;
 use crate::{
-    features::{backups::BackupWarning, history::disks::DiskWarning},
+    features::{
+        backups::BackupWarning,
+        history::{disks::DiskWarning, warnings::HistoryWarning},
+    },
     types::{
         plan::Waiting,
         platform::Platform,
@@ -39,6 +42,7 @@ pub fn catalogue(platform: Platform) -> Vec<Declaration> {
         Waiting::declarations(),
         Warning::declarations(platform),
         DiskWarning::declarations(),
+        HistoryWarning::declarations(),
         BackupWarning::declarations(),
     ]
     .concat()

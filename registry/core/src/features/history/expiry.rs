@@ -6,22 +6,27 @@
 //! | step | condition |
 //! |---|---|
 //! | its key is destroyed, so that it can neither vote nor be stolen | a quorum lives, the epoch in force has finalised a block, and neither a recovery nor a conflict is open |
-//! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or the disk is nearly full |
+//! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or [its disk](super::room) is short of space |
+//!
+//! When a seat is vacant and its successor does not fit, data without a key yields as soon as one running node holds its blocks, also
+//! during a recovery. Data goes for room one node at a time.
 //!
 //! An operator may have the data removed before its time, and against the other conditions too. A step that was ordered is finished
 //! whatever has happened since: the call of a paused predecessor cannot be stopped.
 //!
-//! A node holds the blocks of another one when its head is as high, and its oldest block as low: one that took over the state
+//! A node holds the blocks of another one when its head is as high, and its oldest block as low, without gaps: one that took over the state
 //! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
 
 use axolotl_common::{
-    NodeId, PublicKey,
-    registry_api::{Heartbeat, KeptDataStatus, NodeState},
+    BlockRanges, NodeId, PublicKey,
+    registry_api::{KeptDataStatus, NodeState},
 };
 
 use super::{
+    copies::{self, Holder},
     expiry, full_copies,
     retention::Kept,
+    room::{self, Pressure},
     serving,
     types::{KeptData, KeptFor, KeptStep, Release},
 };
@@ -87,11 +92,12 @@ pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -
         archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
         release: Release::None,
         ordered: None,
+        disk: node.and_then(|node| node.live.disk_id),
     }
 }
 
-/// Whether the validators that live make no quorum.
-fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
+/// Returns how many validators have neither failed nor stopped.
+fn living_validators(state: &State, verdicts: &Verdicts) -> usize {
     let lives = |key: &PublicKey| {
         let verdict = state
             .nodes
@@ -101,10 +107,18 @@ fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
         verdict
             .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
     };
-    state.membership.chain().is_some_and(|chain| {
-        let members = chain.validators.members().iter();
-        members.filter(|member| lives(&member.public_key)).count() < chain.validators.quorum()
-    })
+    let members = state
+        .membership
+        .chain()
+        .into_iter()
+        .flat_map(|chain| chain.validators.members());
+    members.filter(|member| lives(&member.public_key)).count()
+}
+
+/// Whether the validators that live make no quorum.
+fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
+    let chain = state.membership.chain();
+    chain.is_some_and(|chain| living_validators(state, verdicts) < chain.validators.quorum())
 }
 
 /// Returns what is open and may need the data of any node.
@@ -119,6 +133,11 @@ fn open_matter(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Option<KeptF
     {
         return Some(KeptFor::FirstBlock);
     }
+    conflict(cluster)
+}
+
+/// Returns the conflict that is open, if there is one.
+fn conflict(cluster: &Cluster) -> Option<KeptFor> {
     let kept = cluster
         .retention
         .all()
@@ -135,30 +154,89 @@ fn open_matter(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Option<KeptF
     Some(KeptFor::OpenConflict { node })
 }
 
-/// Returns why too few living nodes hold the blocks of removed data, if so.
-fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<KeptFor> {
-    let needed = serving::copies_needed(state);
-    let origin = state.membership.origin();
-    let holds = |(label, node): &(&NodeId, &Node)| {
-        let verdict = verdicts.get(*label);
-        let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
+/// Returns the running nodes that hold every block of removed data, and will not prune it.
+fn holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a Node> {
+    let (state, restoration) = (&cluster.kernel, &cluster.restoration);
+    // Nobody has to fetch the genesis block.
+    let oldest = data.oldest.max(state.membership.origin().first_block());
+    let mut blocks = BlockRanges::of(oldest, data.head);
+    // Blocks that are lost, and that a reader has not found here either, will never have a copy.
+    if let Some(found) = restoration.found_in(&data.node) {
+        blocks = blocks.without(&restoration.accepted().without(found));
+    }
+    let holds = |holder: &Holder<'_>| {
+        let has_old = blocks.without(&holder.blocks).is_empty() || mutant!(LastCopyErased);
         // What a stranger says proves nothing, and it may leave at any time.
-        let counts = lives && !node.has_lost_data() && state.may_validate(&node.record);
-        let counts = counts && !full_copies::may_prune(state, node);
-        let beat = node.live.beat.as_ref();
-        // Nobody has to fetch the genesis block.
-        let oldest = data.oldest.max(origin.first_block());
-        let has_old = |beat: &Heartbeat| beat.oldest <= oldest || mutant!(LastCopyErased);
-        let has_all = |beat: &Heartbeat| beat.height >= data.head && has_old(beat);
-        counts && beat.is_some_and(|(_, beat)| has_all(beat) && !beat.syncing)
+        let lasts =
+            state.may_validate(&holder.node.record) && !full_copies::may_prune(state, holder.node);
+        lasts && has_old && holder.beat.height >= data.head && !holder.beat.syncing
     };
-    let holders = || state.nodes.all().iter().filter(holds);
-    if data.archive && !holders().any(|(_, node)| node.record.archive) {
+    let holders = copies::holders(state, now).into_iter();
+    holders.filter(holds).map(|holder| holder.node).collect()
+}
+
+/// Returns why these holders are too few for removed data, if so.
+fn too_few(state: &State, data: &KeptData, holders: &[&Node], needed: usize) -> Option<KeptFor> {
+    if data.archive && !holders.iter().any(|node| node.record.archive) {
         return Some(KeptFor::LastArchive);
     }
-    let have = holders().count();
-    let is_few = data.head > origin.height() && have < needed && !mutant!(HistoryErased);
+    let have = holders.len();
+    let is_few =
+        data.head > state.membership.origin().height() && have < needed && !mutant!(HistoryErased);
     is_few.then_some(KeptFor::FewCopies { have, needed })
+}
+
+/// Returns why too few healthy nodes hold the blocks of removed data, if so.
+fn few_copies(
+    cluster: &Cluster,
+    data: &KeptData,
+    verdicts: &Verdicts,
+    now: Now,
+) -> Option<KeptFor> {
+    let mut holders = holders_of(cluster, data, now);
+    holders.retain(|node| {
+        let verdict = verdicts.get(&node.record.label);
+        verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
+    });
+    too_few(
+        &cluster.kernel,
+        data,
+        &holders,
+        serving::copies_needed(&cluster.kernel),
+    )
+}
+
+/// Returns the data that goes before its time, because its disk needs the space.
+fn yielding<'a>(
+    cluster: &'a Cluster,
+    verdicts: &Verdicts,
+    open: Option<&KeptFor>,
+    now: Now,
+) -> Option<&'a NodeId> {
+    let state = &cluster.kernel;
+    let seats = state
+        .membership
+        .chain()
+        .map_or(0, |chain| chain.validators.len());
+    // A recovery hides a conflict behind it.
+    let is_urgent = living_validators(state, verdicts) < seats && conflict(cluster).is_none();
+    let rank = |kept: &'a Kept| {
+        let data = &kept.data;
+        let pressure = room::pressure(cluster, data, now);
+        if pressure == Pressure::None || now < kept.retry_at {
+            return None;
+        }
+        let is_free = open.is_none() && few_copies(cluster, data, verdicts, now).is_none();
+        // Data with a key may be the survivor that a recovery needs.
+        let is_spare = is_urgent
+            && pressure == Pressure::NoRoom
+            && (data.key_destroyed || !data.voted || open.is_none())
+            && (too_few(state, data, &holders_of(cluster, data, now), 1).is_none()
+                || mutant!(LastCopyYields));
+        (is_free || is_spare).then_some((!is_free, data.removed_ms, &data.node))
+    };
+    let first = cluster.retention.all().values().filter_map(rank).min();
+    first.map(|(.., node)| node)
 }
 
 /// Returns the data that is kept, with the next step where one is due.
@@ -168,14 +246,15 @@ pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> V
     }
     let open = open_matter(cluster, verdicts, now);
     let open = open.filter(|_| !mutant!(KeptInVain));
+    let yielding = yielding(cluster, verdicts, open.as_ref(), now);
     let place = |kept: &Kept| {
         let data = &kept.data;
-        let is_free = open.is_none() && few_copies(&cluster.kernel, data, verdicts).is_none();
-        let is_old = now >= kept.until || cluster.retention.is_short_of_space();
-        let is_doomed = data.release == Release::Forced || data.ordered == Some(KeptStep::Erase);
+        let has_expired = now >= kept.until
+            && open.is_none()
+            && few_copies(cluster, data, verdicts, now).is_none();
         let step = if now < kept.retry_at {
             None
-        } else if is_doomed || (is_free && is_old) {
+        } else if data.is_doomed() || has_expired || yielding == Some(&data.node) {
             Some(KeptStep::Erase)
         } else if data.voted && !data.key_destroyed && open.is_none() {
             Some(KeptStep::DestroyKey)
@@ -209,7 +288,7 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<KeptDataStatus> {
         let data = &kept.data;
         let lifetime = data.lifetime(cluster.kernel.rules.keep_replaced);
         let held_by = open.clone();
-        let held_by = held_by.or_else(|| few_copies(&cluster.kernel, data, &verdicts));
+        let held_by = held_by.or_else(|| few_copies(cluster, data, &verdicts, now));
         let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
         KeptDataStatus {
             node: data.node.clone(),
@@ -237,7 +316,7 @@ pub(crate) fn release(
     let verdicts = cluster.kernel.verdicts(now);
     let open = open_matter(cluster, &verdicts, now);
     let open = open.filter(|why| !of_this(why));
-    let why = open.or_else(|| few_copies(&cluster.kernel, &kept.data, &verdicts));
+    let why = open.or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
     if let Some(why) = why.filter(|_| !force) {
         let node = node.clone();
         return Err(Refusal::DataNeeded { node, why }.into());

@@ -81,7 +81,7 @@ fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
     verdict.is_some_and(|verdict| verdict.state == state)
 }
 
-/// Whether a trusted node reports that it holds the first block. Otherwise no full copy could ever become complete.
+/// Whether a trusted node reports that it holds the first block.
 pub(crate) fn is_first_block_held(state: &State) -> bool {
     let origin = state.membership.origin();
     state.nodes.all().values().any(|node| {
@@ -137,7 +137,7 @@ pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> O
         .filter(|node| is_designated(node))
         .filter(is_present);
     let zones: Vec<_> = designated.map(|node| state.zone_of(&node.record)).collect();
-    if zones.len() >= wanted(state) || !is_first_block_held(state) {
+    if zones.len() >= wanted(state) {
         return None;
     }
     let rank = |node: &Node| {

@@ -1,16 +1,24 @@
-//! History and retention: who keeps every block (`full_copies`), who must run on for others (`serving`, `handover`), the data of removed
-//! nodes ([`retention`], `expiry`), and disk space (`disks`, `volumes`).
+//! History and retention: who holds each block (`copies`, [`warnings`]), how lost ones return (`restoration`), who keeps every block
+//! (`full_copies`), who must run on for others (`serving`, `handover`), the data of removed nodes ([`retention`], `expiry`, `room`), and
+//! disk space (`disks`, `volumes`).
 
+pub(crate) mod copies;
 pub(crate) mod disks;
 pub(crate) mod expiry;
 pub(crate) mod full_copies;
 pub(crate) mod handover;
+pub(crate) mod restoration;
 pub mod retention;
+pub(crate) mod room;
 pub(crate) mod serving;
 pub mod types;
 pub(crate) mod volumes;
+pub mod warnings;
 
-use axolotl_common::{NodeId, PublicKey, registry_api::Directive};
+use axolotl_common::{
+    NodeId, PublicKey,
+    registry_api::{Directive, HistoryOffer},
+};
 
 use crate::{
     kernel::{nodes::liveness::Verdicts, observe::fences, recovery::Recovery, state::State},
@@ -22,8 +30,14 @@ const HEARTBEATS_PER_DIRECTIVE: u32 = 2;
 /// The size of a full copy is stored again when it has changed by this part, which is less than a successor's margin.
 const SIZE_STEP_PART: u64 = 16;
 
-/// Acts on the heartbeat that a node has just sent.
-pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, out: &mut Output) {
+/// Acts on the heartbeat that a node has just sent. `offers` are those of the readers of stored history.
+pub(crate) fn review(
+    state: &mut State,
+    recovery: &Recovery,
+    key: &PublicKey,
+    offers: &[HistoryOffer],
+    out: &mut Output,
+) {
     let Some(label) = state.nodes.labels().get(key).cloned() else {
         return;
     };
@@ -38,7 +52,12 @@ pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, ou
         return;
     }
     let verdicts = state.verdicts(now);
-    while let Some(node) = full_copies::next_designee(state, &verdicts, out.at) {
+    // Without a source of the first block, no full copy could ever become complete.
+    let first = state.membership.origin().first_block();
+    let mut offered = offers.iter().filter_map(|offer| offer.holds.as_ref());
+    let has_source =
+        full_copies::is_first_block_held(state) || offered.any(|holds| holds.contains(first));
+    while has_source && let Some(node) = full_copies::next_designee(state, &verdicts, out.at) {
         let record = NodeRecord {
             full_copy: true,
             ..state.nodes.all()[&node].record.clone()

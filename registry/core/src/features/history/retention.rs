@@ -24,7 +24,8 @@ pub struct Retention {
     /// Steps that earlier starts ordered. Nobody knows whether their calls are still to come, so they cannot be withdrawn.
     inherited: BTreeMap<NodeId, KeptStep>,
     keep_replaced: Duration,
-    is_short_of_space: bool,
+    /// When data was last erased.
+    last_erased: Option<Now>,
 }
 
 impl Retention {
@@ -37,7 +38,7 @@ impl Retention {
             kept: BTreeMap::new(),
             inherited: BTreeMap::new(),
             keep_replaced,
-            is_short_of_space: false,
+            last_erased: None,
         };
         let at = Moment {
             now: Now::ZERO,
@@ -66,13 +67,8 @@ impl Retention {
         &self.kept
     }
 
-    /// Whether the registry's disk is nearly full: then data is not kept for its own sake.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        self.is_short_of_space
-    }
-
-    pub(crate) fn note_space(&mut self, is_short: bool) {
-        self.is_short_of_space = is_short;
+    pub(crate) fn last_erased(&self) -> Option<Now> {
+        self.last_erased
     }
 
     pub(crate) fn keep(&mut self, data: KeptData, out: &mut Output) {
@@ -113,6 +109,7 @@ impl Retention {
             return;
         };
         self.inherited.remove(node);
+        self.last_erased = Some(out.at.now);
         out.persist(Write::Erased(node.clone()));
         if kept.data.voted {
             out.event(&Occurrence::Data(DataStep::DataRemoved {

@@ -1,15 +1,19 @@
 //! Full copies, permits to prune, and the forecast for nodes that share a disk.
 
+mod copies;
+
 use std::time::Duration;
 
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{DataBudget, Directive, Heartbeat, HistoryReport, Notice, Resources},
+    registry_api::{
+        DataBudget, Directive, Heartbeat, HistoryOffer, HistoryReport, Notice, Resources,
+    },
 };
 
 use super::{
     disks::disk_warnings,
-    expiry,
+    expiry, restoration,
     retention::Retention,
     review, serving,
     types::{KeptData, Release},
@@ -39,6 +43,8 @@ struct Network {
     now: Now,
     beats: Vec<Heartbeat>,
     stored: Stored,
+    /// The offers in the answer to the last heartbeat.
+    offers: Vec<HistoryOffer>,
 }
 
 impl Network {
@@ -72,6 +78,7 @@ impl Network {
             now: AT,
             beats,
             stored: Stored::default(),
+            offers: Vec::new(),
         }
     }
 
@@ -116,10 +123,12 @@ impl Network {
         }
         let mut orders = Vec::new();
         for i in nodes {
+            self.offers = restoration::heard(&mut self.state, &key(*i).public(), &mut out);
             review(
                 &mut self.state.kernel,
                 &recovery,
                 &key(*i).public(),
+                &self.offers,
                 &mut out,
             );
             let taken = self.state.kernel.nodes.take_orders(&member(*i).node_id);
@@ -370,6 +379,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
     let mut network = Network::pruning();
     let kept = KeptData {
         ordered: None,
+        disk: None,
         node: NodeId::numbered(7),
         voted: false,
         archive: false,

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use axolotl_common::{Height, NodeId, registry_api::EventKind};
+use axolotl_common::{BlockRanges, Epoch, Height, NodeId, registry_api::EventKind};
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
@@ -55,9 +55,26 @@ pub struct KeptData {
     /// The step that the runtime was asked to take and may still take; stored before the call. A successor finishes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered: Option<KeptStep>,
+    /// The file system that holds the data, as the node last reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<u32>,
+}
+
+/// Blocks that are known to be lost, so that their absence is no condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedLoss {
+    /// The blocks: an operator gave them up, or a restore did not have them.
+    pub blocks: BlockRanges,
+    /// The epoch of the last restore that is included.
+    pub restart: Epoch,
 }
 
 impl KeptData {
+    /// Whether the data goes, whatever needs it.
+    pub(crate) fn is_doomed(&self) -> bool {
+        self.release == Release::Forced || self.ordered == Some(KeptStep::Erase)
+    }
+
     /// Returns for how long the data is kept for its own sake.
     pub(crate) fn lifetime(&self, keep_replaced: Duration) -> Duration {
         match self.voted && self.release == Release::None {

@@ -73,6 +73,7 @@ fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
         release,
         archive: false,
         ordered,
+        disk: None,
     }
 }
 

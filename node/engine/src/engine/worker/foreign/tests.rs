@@ -145,7 +145,11 @@ fn after_an_adoption_the_pool_checks_every_sender() {
     let added = worker.txpool.add(waiting, Origin::Peer, sender);
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
-    let ask = |request| peer.serve_snapshot(&request).unwrap().unwrap();
+    let ask = |request| {
+        peer.serve_snapshot(&request, axolotl_chain::Requester::Other)
+            .unwrap()
+            .unwrap()
+    };
     let SnapshotAnswer::Head(head) = ask(SnapshotRequest::Head(None)) else {
         panic!("another answer");
     };

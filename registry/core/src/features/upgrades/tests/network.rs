@@ -413,6 +413,8 @@ impl Network {
             damage: None,
             past_halt: None,
             epoch_ends: Vec::new(),
+            floor: None,
+            gaps: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
             pool_epoch: None,

@@ -12,29 +12,32 @@ use alloy_primitives::Bytes;
 use axolotl_chain::{CopyFault, EpochSurvey, RawBlock, SnapshotAnswer, SnapshotRequest};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::ChainSpec;
-use axolotl_network::{Network, SyncBlock};
+use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
-use super::{Failure, repeat_declined};
+use super::Failure;
+use crate::sync::{Source, Sources, repeat_declined};
 
 /// A peer whose checkpoint is of an old epoch writes a new one, once it has a block of the new epoch: within 5 s on an idle
 /// chain. It is asked again so often, at this interval.
 const EPOCH_ATTEMPTS: u32 = 20;
 const EPOCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A peer that serves its state.
+/// A copy from one peer.
 #[derive(Clone)]
-pub(super) struct Source {
-    pub(super) network: Network,
+pub(super) struct Session {
+    pub(super) sources: Sources,
+    pub(super) source: Arc<dyn Source>,
     pub(super) peer: PublicKey,
     /// Bytes of its answers so far.
     received: Arc<AtomicU64>,
 }
 
-impl Source {
-    pub(super) fn new(network: Network, peer: PublicKey) -> Self {
+impl Session {
+    pub(super) fn new(sources: Sources, peer: PublicKey) -> Self {
         Self {
-            network,
+            source: sources.peer(peer),
+            sources,
             peer,
             received: Arc::default(),
         }
@@ -47,8 +50,8 @@ impl Source {
 
     pub(super) async fn ask(&self, request: &SnapshotRequest) -> Result<SnapshotAnswer, Failure> {
         let request = borsh::to_vec(request).expect("writing to a Vec does not fail");
-        let (network, peer, request) = (&self.network, self.peer, Bytes::from(request));
-        let answer = repeat_declined(|| network.request_snapshot(peer, request.clone())).await;
+        let request = Bytes::from(request);
+        let answer = repeat_declined(|| self.source.state(request.clone())).await;
         let answer = answer.map_err(Failure::Request)?;
         let answer = answer.ok_or(Failure::NotServed)?;
         self.received
@@ -105,14 +108,12 @@ impl Source {
         first: Height,
         count: u32,
     ) -> Result<Vec<SyncBlock>, Failure> {
-        let (network, peer) = (&self.network, self.peer);
-        let blocks = repeat_declined(|| network.request_blocks(peer, first, count)).await;
+        let blocks = repeat_declined(|| self.source.blocks(first, count)).await;
         blocks.map_err(Failure::Request)
     }
 
     pub(super) async fn receipts(&self, block: Height) -> Result<Option<Bytes>, Failure> {
-        let (network, peer) = (&self.network, self.peer);
-        let receipts = repeat_declined(|| network.request_receipts(peer, block, 1)).await;
+        let receipts = repeat_declined(|| self.source.receipts(block, 1)).await;
         Ok(receipts.map_err(Failure::Request)?.pop())
     }
 

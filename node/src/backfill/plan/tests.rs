@@ -1,0 +1,222 @@
+use std::fmt;
+
+use alloy_primitives::Bytes;
+use axolotl_common::{BlockProof, BlockRanges, CommitCertificate, Epoch, Hash, PublicKey, Round};
+use axolotl_engine::sync::Answer;
+use axolotl_network::SyncBlock;
+
+use super::*;
+
+/// A source that is only planned for. Those from 100 on are stored history.
+struct Named(u8);
+
+impl fmt::Display for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Source for Named {
+    fn peer(&self) -> Option<PublicKey> {
+        (self.0 < 100).then_some(PublicKey([self.0; 32]))
+    }
+
+    fn blocks(&self, _: Height, _: u32) -> Answer<'_, Vec<SyncBlock>> {
+        unreachable!("the planner asks nobody")
+    }
+
+    fn receipts(&self, _: Height, _: u32) -> Answer<'_, Vec<Bytes>> {
+        unreachable!("the planner asks nobody")
+    }
+
+    fn state(&self, _: Bytes) -> Answer<'_, Option<Bytes>> {
+        unreachable!("the planner asks nobody")
+    }
+}
+
+fn offer(name: u8, first: u64) -> Offer {
+    Offer {
+        source: Arc::new(Named(name)),
+        holds: BlockRanges::of(Height(first), Height(u64::MAX)),
+    }
+}
+
+/// A backfill against sources whose answers a function decides, on a clock that advances 100 ms a round.
+struct Run {
+    planner: Planner,
+    top: u64,
+    now: Instant,
+    /// The chunks that were added: source, heights, and whether they needed their receipts.
+    added: Vec<(String, RangeInclusive<u64>, bool)>,
+    rounds: usize,
+}
+
+impl Run {
+    fn of(top: u64, offers: &[Offer], answer: impl Fn(&Chunk) -> Result<usize, Miss>) -> Self {
+        let mut run = Self {
+            planner: Planner::new(0, None),
+            top,
+            now: Instant::now(),
+            added: Vec::new(),
+            rounds: 0,
+        };
+        while run.top > 0 {
+            run.round(offers, &answer);
+            assert!(run.rounds < 2_000, "stuck at block {}", run.top);
+        }
+        run
+    }
+
+    fn round(&mut self, offers: &[Offer], answer: &impl Fn(&Chunk) -> Result<usize, Miss>) {
+        (self.now, self.rounds) = (self.now + Duration::from_millis(100), self.rounds + 1);
+        for chunk in self
+            .planner
+            .plan(1..=self.top, offers, Load::Idle, self.now)
+        {
+            match answer(&chunk) {
+                Ok(bytes) if *chunk.heights.end() == self.top => {
+                    let block = block(bytes);
+                    self.planner
+                        .arrived(&chunk, &vec![block; chunk.count() as usize]);
+                    self.top = chunk.heights.start() - 1;
+                    self.added.push((
+                        chunk.source.to_string(),
+                        chunk.heights,
+                        chunk.needs_receipts,
+                    ));
+                }
+                Ok(_) => {}
+                Err(miss) => self.planner.missed(&chunk, miss, self.now),
+            }
+        }
+    }
+
+    fn blocks_of(&self, source: &str) -> BlockRanges {
+        let own = self.added.iter().filter(|(name, ..)| name == source);
+        own.flat_map(|(_, heights, _)| heights.clone().map(Height))
+            .collect()
+    }
+}
+
+fn block(bytes: usize) -> Replacement {
+    Replacement {
+        block: vec![0; bytes].into(),
+        proof: BlockProof::from(CommitCertificate {
+            epoch: Epoch(0),
+            height: Height(1),
+            round: Round(0),
+            block: Hash([0; 32]),
+            signatures: Vec::new(),
+        }),
+        receipts: Some(Bytes::new()),
+        failures: None,
+    }
+}
+
+#[test]
+fn chunks_grow_again_after_a_stretch_of_large_blocks() {
+    let run = Run::of(30_000, &[offer(1, 1)], |chunk| match chunk.heights.end() {
+        29_900.. if chunk.count() > 16 => Err(Miss::TooLarge(16)),
+        29_900.. => Ok(1 << 20),
+        _ => Ok(600),
+    });
+    let lengths = Vec::from_iter(
+        run.added
+            .iter()
+            .map(|(_, heights, _)| heights.clone().count() as u64),
+    );
+    assert_eq!(lengths.iter().min(), Some(&1), "{lengths:?}");
+    let full = lengths.iter().filter(|length| **length == CHUNK_BLOCKS);
+    assert_eq!(full.count(), 13, "{lengths:?}");
+}
+
+#[test]
+fn peers_share_the_work_and_stored_history_gives_only_the_rest() {
+    let offers = [
+        offer(100, 1),
+        offer(1, 20_001),
+        offer(2, 20_001),
+        offer(3, 30_001),
+    ];
+    let run = Run::of(50_000, &offers, |_| Ok(600));
+    assert_eq!(
+        run.blocks_of("100"),
+        BlockRanges::of(Height(1), Height(20_000))
+    );
+    for peer in ["1", "2", "3"] {
+        assert!(run.blocks_of(peer).count() > 4_000, "{peer}");
+    }
+}
+
+#[test]
+fn a_source_that_lies_or_stalls_delays_little() {
+    for miss in [Miss::Wrong, Miss::NoAnswer] {
+        let run = Run::of(50_000, &[offer(1, 1), offer(2, 1)], |chunk| {
+            if chunk.source.to_string() == "1" {
+                Err(miss)
+            } else {
+                Ok(600)
+            }
+        });
+        assert!(run.rounds < 32, "{miss:?}: {}", run.rounds);
+    }
+}
+
+#[test]
+fn sources_with_different_gaps_complete_each_other() {
+    let gaps = [
+        ("1", 3_000..=4_999),
+        ("2", 5_000..=5_000),
+        ("2", 17..=2_999),
+    ];
+    for miss in [Miss::NoBlock, Miss::NoReceipts] {
+        let run = Run::of(9_000, &[offer(1, 1), offer(2, 1)], |chunk| {
+            let lacks = |height: &u64| {
+                gaps.iter()
+                    .any(|(name, gap)| gap.contains(height) && chunk.source.to_string() == *name)
+            };
+            chunk
+                .heights
+                .clone()
+                .find(lacks)
+                .map_or(Ok(600), |gap| Err(miss(Height(gap))))
+        });
+        assert!(run.added.iter().all(|(.., with_receipts)| *with_receipts));
+        assert!(run.rounds < 60, "{}", run.rounds);
+    }
+}
+
+#[test]
+fn blocks_come_without_receipts_only_after_every_source_lacked_them_for_a_while() {
+    let start = Instant::now();
+    let run = Run::of(9_000, &[offer(1, 1), offer(2, 1)], |chunk| {
+        let lost = chunk
+            .heights
+            .clone()
+            .find(|height| (4_000..=4_500).contains(height));
+        let lost = lost.filter(|_| chunk.needs_receipts);
+        lost.map_or(Ok(600), |height| Err(Miss::NoReceipts(Height(height))))
+    });
+    let without = run
+        .added
+        .iter()
+        .filter(|(.., with_receipts)| !with_receipts);
+    assert_eq!(
+        Vec::from_iter(without.map(|(_, heights, _)| *heights.end())),
+        [4_500]
+    );
+    assert!((LOST_AFTER..2 * LOST_AFTER).contains(&(run.now - start)));
+}
+
+#[test]
+fn a_rate_and_a_busy_chain_shrink_a_round() {
+    let planner = Planner::new(0, None);
+    assert_eq!(
+        planner.round_blocks(Load::Idle),
+        BUSY_DIVISOR * planner.round_blocks(Load::Busy)
+    );
+    assert_eq!(
+        Planner::new(0, NonZeroU32::new(7)).round_blocks(Load::Idle),
+        7
+    );
+}

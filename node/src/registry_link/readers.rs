@@ -1,0 +1,97 @@
+//! Readers of [stored history](axolotl_chain::stored) as sources. The registry relays their answers, so they need no port and no key.
+
+use std::{fmt, sync::Arc};
+
+use alloy_primitives::Bytes;
+use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest, stored::StoredRequest};
+use axolotl_common::{Height, NodeId, ProcessId, registry_api::HistoryOffer};
+use axolotl_engine::sync::{Answer, Offer, Source, SourceError};
+use axolotl_network::SyncBlock;
+use borsh::BorshDeserialize;
+
+use super::{CallError, RegistryClient};
+
+/// Returns the readers that a heartbeat's answer names, as sources.
+pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<Offer> {
+    let offer = |offer: HistoryOffer| {
+        Some(Offer {
+            holds: offer.holds?,
+            source: Arc::new(Reader {
+                client: client.clone(),
+                id: offer.reader,
+                node: offer.node,
+            }),
+        })
+    };
+    readers.into_iter().filter_map(offer).collect()
+}
+
+struct Reader {
+    client: RegistryClient,
+    id: ProcessId,
+    node: Option<NodeId>,
+}
+
+impl fmt::Display for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.node {
+            Some(node) => write!(f, "the data of {node} ({})", self.id),
+            None => write!(f, "a backup ({})", self.id),
+        }
+    }
+}
+
+fn failed(error: CallError) -> SourceError {
+    SourceError::Other(Arc::new(error))
+}
+
+fn decode<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, SourceError> {
+    T::try_from_slice(bytes).map_err(|error| failed(CallError::unreadable(&error)))
+}
+
+impl Reader {
+    async fn ask<T: BorshDeserialize>(&self, request: StoredRequest) -> Result<T, SourceError> {
+        let request = borsh::to_vec(&request).expect("writing to a Vec does not fail");
+        decode(
+            &self
+                .client
+                .ask_reader(self.id, &request)
+                .await
+                .map_err(failed)?,
+        )
+    }
+}
+
+impl Source for Reader {
+    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+        Box::pin(async move {
+            let blocks: Vec<ServedBlock> = self.ask(StoredRequest::Blocks(first, count)).await?;
+            let sent = |served: ServedBlock| SyncBlock {
+                records: served.records,
+                block: served.block.into(),
+                proof: served.proof,
+            };
+            Ok(blocks.into_iter().take(count as usize).map(sent).collect())
+        })
+    }
+
+    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>> {
+        Box::pin(async move {
+            let receipts: Vec<Vec<u8>> = self.ask(StoredRequest::Receipts(first, count)).await?;
+            Ok(receipts
+                .into_iter()
+                .take(count as usize)
+                .map(Bytes::from)
+                .collect())
+        })
+    }
+
+    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let request = StoredRequest::State(decode::<SnapshotRequest>(&request)?);
+            let answer: Option<SnapshotAnswer> = self.ask(request).await?;
+            let encode = |answer| borsh::to_vec(&answer).expect("writing to a Vec does not fail");
+            Ok(answer.map(encode).map(Bytes::from))
+        })
+    }
+}

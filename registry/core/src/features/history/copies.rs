@@ -1,0 +1,156 @@
+//! Counts the running copies of each block.
+//!
+//! Only trusted nodes count, only while they report, and only for the blocks that they hold with their receipts.
+
+use axolotl_common::{
+    BlockRanges, Height,
+    registry_api::{Heartbeat, NodeState, UNFIT_CONFLICT},
+};
+
+use super::{full_copies, serving};
+use crate::{
+    Now,
+    kernel::{
+        nodes::{Node, liveness::Verdicts},
+        state::State,
+    },
+};
+
+/// Stands for the head, which heartbeats report at different moments.
+pub(crate) const HEAD: Height = Height(u64::MAX);
+
+/// A running node that peers can fetch blocks from.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) beat: &'a Heartbeat,
+    /// Its blocks, up to [`HEAD`] unless it is behind.
+    pub(crate) blocks: BlockRanges,
+}
+
+/// Returns the blocks that a heartbeat claims, up to [`HEAD`] unless the node is behind.
+pub(crate) fn claimed(state: &State, beat: &Heartbeat) -> BlockRanges {
+    let oldest = beat.oldest.max(state.membership.origin().first_block());
+    let held = BlockRanges::of(oldest, if beat.syncing { beat.height } else { HEAD });
+    held.without(&gaps(beat))
+}
+
+/// Returns the blocks from its oldest on that a node cannot serve. Earlier releases name only the lowest damaged one.
+fn gaps(beat: &Heartbeat) -> BlockRanges {
+    let damaged = beat.damage.and_then(|damage| damage.block);
+    beat.gaps.with(&damaged.into_iter().collect())
+}
+
+/// Returns the running nodes whose blocks count.
+pub(crate) fn holders(state: &State, now: Now) -> Vec<Holder<'_>> {
+    let nodes = state.nodes.all().values();
+    let holders = nodes.filter_map(|node| {
+        let (at, beat) = node.live.beat.as_ref()?;
+        let is_forked = state
+            .certificates
+            .contradiction(&node.record.public_key)
+            .is_some()
+            || beat
+                .unfit
+                .as_ref()
+                .is_some_and(|why| why.code == UNFIT_CONFLICT);
+        let counts = now.saturating_sub(*at) < state.rules.timings.unhealthy_after
+            && state.is_trusted(&node.record)
+            && !(is_forked || beat.data_lost || node.is_hung());
+        counts.then(|| Holder {
+            node,
+            beat,
+            blocks: claimed(state, beat),
+        })
+    });
+    holders.collect()
+}
+
+/// The running copies at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Census<'a> {
+    state: &'a State,
+    pub(crate) holders: Vec<Holder<'a>>,
+    /// The blocks that the chain is meant to keep.
+    wanted: BlockRanges,
+}
+
+impl<'a> Census<'a> {
+    /// Counts; `None` while that would mislead, because no node is at the head or a new registry has not heard them all.
+    pub(crate) fn of(state: &'a State, verdicts: &Verdicts, now: Now) -> Option<Self> {
+        state.membership.chain()?;
+        let is_awaited = |node: &Node| {
+            let verdict = verdicts.get(&node.record.label);
+            verdict.is_some_and(|verdict| verdict.state == NodeState::Starting)
+                && node.live.beat.is_none()
+                && state.is_trusted(&node.record)
+        };
+        let is_early =
+            now < state.rules.timings.unhealthy_after && state.nodes.all().values().any(is_awaited);
+        let holders = holders(state, now);
+        if is_early || holders.iter().all(|holder| holder.beat.syncing) {
+            return None;
+        }
+        let first = state.membership.origin().first_block();
+        // Only HISTORY_BLOCKS on every node gives blocks up: a size budget relies on full copies.
+        let floor = |holder: &Holder<'_>| match holder.beat.history {
+            Some(_) => first,
+            None => holder.beat.floor.unwrap_or(holder.beat.oldest),
+        };
+        let at_head = holders.iter().filter(|holder| !holder.beat.syncing);
+        let wanted = BlockRanges::of(at_head.map(floor).min()?.max(first), HEAD);
+        Some(Self {
+            state,
+            holders,
+            wanted,
+        })
+    }
+
+    /// Returns the blocks that some running node holds.
+    pub(crate) fn served(&self) -> BlockRanges {
+        let all = self.holders.iter().map(|holder| &holder.blocks);
+        all.fold(BlockRanges::default(), |served, blocks| served.with(blocks))
+    }
+
+    /// Returns the wanted blocks that no running node holds.
+    pub(crate) fn unserved(&self) -> BlockRanges {
+        self.wanted.without(&self.served())
+    }
+
+    /// Returns the blocks below the oldest one of every node. Backfill can only add them from the top.
+    pub(crate) fn below_all(&self) -> BlockRanges {
+        let at_head = self.holders.iter().filter(|holder| !holder.beat.syncing);
+        let oldest = at_head.map(|holder| holder.beat.oldest).min();
+        self.wanted
+            .without(&BlockRanges::of(oldest.unwrap_or_default(), HEAD))
+    }
+
+    /// Returns the blocks that are being repaired, which have a condition of their own.
+    pub(crate) fn damaged(&self) -> BlockRanges {
+        let beats = self.holders.iter().map(|holder| holder.beat);
+        let damaged = beats.filter(|beat| beat.damage.is_some_and(|damage| damage.block.is_some()));
+        damaged.fold(BlockRanges::default(), |all, beat| all.with(&gaps(beat)))
+    }
+
+    /// Returns the served blocks that have too few lasting copies, and how many they should have. Nodes that prune by their
+    /// settings, or leave, are no lasting copies; a chain with few others needs only those.
+    pub(crate) fn scarce(&self) -> (BlockRanges, usize) {
+        let lasts = |holder: &&Holder<'_>| {
+            holder.beat.history.is_some()
+                && !holder.beat.syncing
+                && holder.node.record.leaving.is_none()
+                && !full_copies::may_prune(self.state, holder.node)
+        };
+        let lasting: Vec<_> = self.holders.iter().filter(lasts).collect();
+        let needed = serving::copies_needed(self.state).min(lasting.len());
+        // `at_least[n]` are the blocks with n copies or more.
+        let mut at_least = vec![BlockRanges::default(); needed + 1];
+        at_least[0] = self.served().within(&self.wanted);
+        for holder in lasting {
+            for count in (1..=needed).rev() {
+                at_least[count] = at_least[count].with(&at_least[count - 1].within(&holder.blocks));
+            }
+        }
+        (at_least[0].without(&at_least[needed]), needed)
+    }
+}

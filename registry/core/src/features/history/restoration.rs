@@ -1,0 +1,391 @@
+//! Brings back the blocks that no running node holds, from the data of stopped nodes and from the archive.
+//!
+//! The runtime starts a *reader* beside such data, and the archiver is one. Readers offer their blocks, heartbeats are answered with
+//! the offers, and the nodes backfill. The registry only relays: nodes verify every block, so a wrong offer costs nothing but time.
+
+use std::{
+    collections::BTreeMap,
+    ops::Bound::{Excluded, Unbounded},
+    time::Duration,
+};
+
+use axolotl_common::{
+    BlockRanges, Height, NodeId, ProcessId, PublicKey,
+    membership::RecordKind,
+    registry_api::{Heartbeat, HistoryOffer, HistoryWork, Notice},
+};
+
+use super::{
+    copies::{Census, HEAD},
+    expiry,
+    types::{AcceptedLoss, KeptStep},
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    kernel::state::State,
+    types::{
+        disks::DiskEvent, effect::Output, occurrence::Occurrence, refusal::Refusal, stored::Write,
+    },
+};
+
+/// Readers that the runtime runs at a time: one serves, while the next is probed or stands by.
+const MANAGED_READERS: usize = 2;
+/// Most offers that are held.
+const MAX_OFFERS: usize = 16;
+/// Most ranges of an offer.
+const MAX_OFFER_RANGES: usize = 64;
+/// An offer ends when its reader has not repeated it for this long.
+const OFFER_TTL: Duration = Duration::from_secs(10);
+/// Data counts as unreadable when its reader has made no offer in this time, and is tried again after [`UNREADABLE_TTL`].
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const UNREADABLE_TTL: Duration = Duration::from_secs(120);
+/// A backfill that has added no block for this long has stalled.
+const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// What is known of the data of a node that does not run.
+#[derive(Clone, Debug, Default)]
+struct Disk {
+    /// What its reader last found there.
+    holds: Option<BlockRanges>,
+    /// Since when a reader is wanted and has made no offer.
+    awaited: Option<Now>,
+    /// When the last reader failed, and why.
+    failed: Option<(Now, Notice)>,
+}
+
+/// See the [module](self).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Restoration {
+    accepted: AcceptedLoss,
+    offers: BTreeMap<ProcessId, (Now, HistoryOffer)>,
+    disks: BTreeMap<NodeId, Disk>,
+    /// For each node that lacks old blocks: how many, and when that last fell.
+    backfills: BTreeMap<PublicKey, (u64, Now)>,
+    /// When a reader last offered blocks that it had not offered before, or was busy reading.
+    last_news: Now,
+}
+
+impl Restoration {
+    pub(crate) fn restored(accepted: AcceptedLoss) -> Self {
+        Self {
+            accepted,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the blocks whose loss is no condition.
+    pub(crate) fn accepted(&self) -> &BlockRanges {
+        &self.accepted.blocks
+    }
+
+    /// Returns the blocks that a reader has found in the data of a node.
+    pub(crate) fn found_in(&self, node: &NodeId) -> Option<&BlockRanges> {
+        self.disks.get(node)?.holds.as_ref()
+    }
+
+    /// Returns the current offers.
+    pub(crate) fn offers(&self, now: Now) -> impl Iterator<Item = &HistoryOffer> {
+        let current = self
+            .offers
+            .values()
+            .filter(move |(at, _)| now < *at + OFFER_TTL);
+        current.map(|(_, offer)| offer)
+    }
+
+    /// Returns why the data of a node could not be read lately.
+    pub(crate) fn failure(&self, node: &NodeId) -> Option<&Notice> {
+        Some(&self.disks.get(node)?.failed.as_ref()?.1)
+    }
+
+    /// Whether some node has lately added old blocks, or has only just started to.
+    pub(crate) fn is_progressing(&self, now: Now) -> bool {
+        let latest = self.backfills.values().map(|(_, at)| *at).max();
+        latest.is_some_and(|at| now < at + STALL_TIMEOUT)
+    }
+
+    /// Whether readers offer blocks, and no node takes them.
+    pub(crate) fn has_stalled(&self, now: Now) -> bool {
+        !self.is_progressing(now)
+            && self.offers(now).next().is_some()
+            && now >= self.last_news + STALL_TIMEOUT
+    }
+
+    /// Notes that the runtime could not start the reader of a node's data.
+    pub(crate) fn reader_failed(&mut self, node: NodeId, fault: Notice, now: Now) {
+        let disk = self.disks.entry(node).or_default();
+        (disk.awaited, disk.failed) = (None, Some((now, fault)));
+    }
+
+    fn note_backfill(&mut self, state: &State, key: PublicKey, beat: &Heartbeat, now: Now) {
+        let floor = beat
+            .floor
+            .unwrap_or_default()
+            .max(state.membership.origin().first_block());
+        let lacking = beat
+            .oldest
+            .0
+            .saturating_sub(floor.0)
+            .saturating_add(beat.gaps.count());
+        let since = match self.backfills.remove(&key) {
+            Some((before, since)) if lacking >= before && !beat.syncing => since,
+            _ => now,
+        };
+        // An earlier release has no floor, but says whether it backfills.
+        if lacking > 0 && (beat.floor.is_some() || beat.catching_up.is_some()) {
+            self.backfills.insert(key, (lacking, since));
+        }
+        self.backfills
+            .retain(|key, _| state.nodes.by_key(key).is_some());
+    }
+
+    fn accept(&mut self, accepted: AcceptedLoss, out: &mut Output) {
+        if accepted != self.accepted {
+            out.persist(Write::AcceptedLoss(accepted.clone()));
+            self.accepted = accepted;
+        }
+    }
+}
+
+/// What can be done about the blocks that no running node holds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outlook {
+    /// Blocks that a reader offers, or may offer once it has opened its data.
+    pub(crate) restorable: BlockRanges,
+    /// The others.
+    pub(crate) lost: BlockRanges,
+    /// The nodes whose data the runtime is to read.
+    pub(crate) readers: Vec<NodeId>,
+}
+
+/// Returns the nodes without a seat whose data the runtime has and no process uses, the oldest first.
+fn idle_data(cluster: &Cluster) -> Vec<NodeId> {
+    let state = &cluster.kernel;
+    let kept = cluster.retention.all().values().map(|kept| &kept.data);
+    let kept = kept.filter(|data| !data.is_doomed()).map(|data| &data.node);
+    let stopped = state.fleet.managed().iter().filter(|(label, managed)| {
+        let has_seat = state
+            .nodes
+            .node_run_by(label)
+            .is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
+        // Others are about to be started again, and a reader could hold their volume on another machine.
+        managed.record.stopped.is_some() && !managed.is_running() && !has_seat
+    });
+    let mut nodes: Vec<NodeId> = kept
+        .chain(stopped.map(|(label, _)| label))
+        .cloned()
+        .collect();
+    nodes.sort_by_key(|node| (node.number(), node.clone()));
+    nodes.dedup();
+    nodes
+}
+
+/// Returns the outlook for the unserved blocks of a census.
+pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlook {
+    let unserved = census.unserved();
+    if unserved.is_empty() {
+        return Outlook::default();
+    }
+    let (own, any) = (&cluster.restoration, BlockRanges::of(Height(0), HEAD));
+    let mut disks = idle_data(cluster);
+    disks.retain(|node| own.failure(node).is_none());
+    let in_disk = |node: &NodeId| own.found_in(node).unwrap_or(&any);
+    let offered = own
+        .offers(now)
+        .map(|offer| offer.holds.as_ref().unwrap_or(&any));
+    let available = offered.chain(disks.iter().map(in_disk));
+    let mut restorable = available.fold(BlockRanges::default(), |all, blocks| {
+        all.with(&blocks.within(&unserved))
+    });
+    // A block is proven by the one above it, so nothing below a lost block can be added.
+    if let Some(broken) = census.below_all().without(&restorable).last() {
+        restorable = restorable.without(&BlockRanges::of(Height(0), broken));
+    }
+    disks.retain(|node| !in_disk(node).within(&restorable).is_empty());
+    disks.sort_by_key(|node| {
+        restorable
+            .last()
+            .is_none_or(|top| !in_disk(node).contains(top))
+    });
+    disks.truncate(MANAGED_READERS);
+    Outlook {
+        lost: unserved.without(&restorable),
+        restorable,
+        readers: disks,
+    }
+}
+
+/// Returns the nodes whose data the runtime is to read now, and gives up on readers that never made an offer.
+pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
+    let idle = idle_data(cluster);
+    cluster
+        .restoration
+        .disks
+        .retain(|node, _| idle.contains(node));
+    for disk in cluster.restoration.disks.values_mut() {
+        if disk
+            .awaited
+            .is_some_and(|since| now >= since + START_TIMEOUT)
+        {
+            let fault = Notice::new("reader_silent", "its reader has not called the registry");
+            (disk.awaited, disk.failed) = (None, Some((now, fault)));
+        }
+    }
+    let verdicts = cluster.kernel.verdicts(now);
+    let Some(census) = Census::of(&cluster.kernel, &verdicts, now) else {
+        return Vec::new();
+    };
+    let (mut wanted, unserved) = (outlook(cluster, &census, now).readers, census.unserved());
+    // Unreadable data is tried again without counting as a source, so that its condition does not flap.
+    let is_due = |disk: &Disk| {
+        !unserved.is_empty()
+            && disk
+                .failed
+                .as_ref()
+                .is_some_and(|(at, _)| now >= *at + UNREADABLE_TTL)
+    };
+    let disks = cluster.restoration.disks.iter();
+    wanted.extend(
+        disks
+            .filter(|(_, disk)| is_due(disk))
+            .map(|(node, _)| node.clone())
+            .take(1),
+    );
+    if !wanted.is_empty() {
+        // On Kubernetes the pod that destroys a key needs the volume too.
+        let places = expiry::kept_places(cluster, &verdicts, now);
+        let has_key_due = |node: &NodeId| {
+            places
+                .iter()
+                .any(|place| place.label == *node && place.step == Some(KeptStep::DestroyKey))
+        };
+        wanted.retain(|node| !has_key_due(node));
+    }
+    for node in &wanted {
+        cluster.restoration.disks.entry(node.clone()).or_default();
+    }
+    for (node, disk) in &mut cluster.restoration.disks {
+        disk.awaited = wanted.contains(node).then(|| disk.awaited.unwrap_or(now));
+    }
+    wanted
+}
+
+/// Takes the offer of a reader, which `is_managed` if the runtime started it. Returns the answer without a request; `None` while
+/// the registry cannot tell what is missing.
+pub(crate) fn offer(
+    cluster: &mut Cluster,
+    mut offer: HistoryOffer,
+    is_managed: bool,
+    now: Now,
+) -> Option<HistoryWork> {
+    let own = &mut cluster.restoration;
+    // Only the runtime knows whose data a reader has.
+    let node = offer.node.clone().filter(|_| is_managed);
+    let disk = node.as_ref().and_then(|node| own.disks.get_mut(node));
+    let is_wanted = !is_managed || disk.as_ref().is_some_and(|disk| disk.awaited.is_some());
+    offer.holds = offer.holds.map(|holds| holds.coarsened(MAX_OFFER_RANGES));
+    if let (Some(disk), Some(holds)) = (disk, &offer.holds) {
+        (disk.holds, disk.failed) = (Some(holds.clone()), None);
+        disk.awaited = disk.awaited.map(|_| now);
+    }
+    let state = &cluster.kernel;
+    let unserved = Census::of(state, &state.verdicts(now), now)?.unserved();
+    let missing = if is_wanted {
+        unserved
+    } else {
+        BlockRanges::default()
+    };
+    own.offers.retain(|_, (at, _)| now < *at + OFFER_TTL);
+    let before = own.offers.remove(&offer.reader);
+    // An offer without blocks counts only from a reader that has shown some, and is now busy reading them.
+    let is_void = match &offer.holds {
+        Some(holds) => missing.within(holds).is_empty(),
+        None => missing.is_empty() || before.is_none(),
+    };
+    if !is_void && own.offers.len() < MAX_OFFERS {
+        if before.is_none_or(|(_, before)| before.holds.is_none()) {
+            own.last_news = now;
+        }
+        own.offers.insert(offer.reader, (now, offer));
+    }
+    Some(HistoryWork {
+        genesis_hash: state.membership.chain()?.document.hash(),
+        origin: state.membership.origin(),
+        missing,
+        request: None,
+    })
+}
+
+/// Acts on a node's heartbeat. Returns the offers for that node, the data of nodes before backups.
+pub(crate) fn heard(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) -> Vec<HistoryOffer> {
+    let (state, own, now) = (&cluster.kernel, &mut cluster.restoration, out.at.now);
+    let node = state
+        .nodes
+        .by_key(key)
+        .filter(|node| state.is_trusted(&node.record));
+    let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) else {
+        return Vec::new();
+    };
+    own.note_backfill(state, *key, beat, now);
+    if !beat.syncing {
+        let mut accepted = own.accepted.clone();
+        let mut records = state
+            .membership
+            .chain()
+            .into_iter()
+            .flat_map(|chain| chain.records.range((Excluded(accepted.restart), Unbounded)));
+        let restart = records.rfind(|(_, signed)| signed.record.kind == RecordKind::Restart);
+        if let Some((epoch, signed)) = restart.filter(|(epoch, _)| beat.epoch >= **epoch)
+            && signed
+                .record
+                .members
+                .iter()
+                .any(|member| member.public_key == *key)
+        {
+            // These validators began with all that the restore had.
+            let first = state.membership.origin().first_block();
+            let absent = BlockRanges::of(first, HEAD).without(&BlockRanges::of(beat.oldest, HEAD));
+            accepted = AcceptedLoss {
+                blocks: accepted.blocks.with(&absent).with(&beat.gaps),
+                restart: *epoch,
+            };
+        }
+        // Blocks that have returned are guarded again.
+        accepted.blocks = accepted
+            .blocks
+            .without(&super::copies::claimed(state, beat));
+        own.accept(accepted, out);
+    }
+    let mut offers: Vec<_> = own
+        .offers(now)
+        .filter(|offer| offer.holds.is_some())
+        .cloned()
+        .collect();
+    offers.sort_by_key(|offer| offer.node.is_none());
+    offers
+}
+
+/// Accepts the loss of blocks that no running node holds.
+///
+/// # Errors
+/// When none of them is missing.
+pub(crate) fn accept_loss(
+    cluster: &mut Cluster,
+    blocks: &BlockRanges,
+    out: &mut Output,
+) -> Result<Notice, Refusal> {
+    let (state, now) = (&cluster.kernel, out.at.now);
+    let census = Census::of(state, &state.verdicts(now), now);
+    let blocks = census.map(|census| census.unserved().within(blocks));
+    let blocks = blocks
+        .filter(|blocks| !blocks.is_empty())
+        .ok_or(Refusal::NothingMissing)?;
+    let accepted = AcceptedLoss {
+        blocks: cluster.restoration.accepted().with(&blocks),
+        ..cluster.restoration.accepted
+    };
+    cluster.restoration.accept(accepted, out);
+    let event = Occurrence::Disk(DiskEvent::HistoryLossAccepted { blocks });
+    out.event(&event);
+    Ok((&event).into())
+}

@@ -1,0 +1,376 @@
+//! Counting the copies of old blocks, restoring them, and making room.
+
+use axolotl_common::{
+    BlockRanges, ProcessId,
+    registry_api::{DamageReport, UNFIT_CONFLICT},
+};
+
+use super::*;
+use crate::{
+    features::history::{
+        restoration::{accept_loss, offer, wanted_readers},
+        types::KeptStep,
+        warnings::{HistoryWarning, warnings},
+    },
+    types::refusal::Refusal,
+};
+
+const VALIDATORS: [u8; 4] = [1, 2, 3, 4];
+
+fn blocks(first: u64, last: u64) -> BlockRanges {
+    BlockRanges::of(Height(first), Height(last))
+}
+
+fn labels(numbers: &[u64]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId::numbered).collect()
+}
+
+fn missing(blocks: BlockRanges, nodes: &[u64]) -> HistoryWarning {
+    HistoryWarning::HistoryMissing {
+        blocks,
+        nodes: labels(nodes),
+        fault: None,
+    }
+}
+
+fn restoring(blocks: BlockRanges) -> HistoryWarning {
+    HistoryWarning::HistoryRestoring { blocks }
+}
+
+impl Network {
+    /// Validators without a budget that hold the blocks from 61 on. node5, which never had more, has stopped reporting.
+    fn replaced() -> Self {
+        let mut network = Self::new(0);
+        for beat in &mut network.beats {
+            (beat.oldest, beat.floor) = (Height(61), Some(Height(1)));
+            beat.history = Some(HistoryReport::default());
+        }
+        network.round(&ALL);
+        network.wait(20);
+        network
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        for _ in 0..seconds / 10 {
+            self.round(&VALIDATORS);
+        }
+    }
+
+    /// Keeps the data of replaced nodes, of which nothing is known but that they reached block 70.
+    fn keep(&mut self, numbers: &[u64], change: impl Fn(&mut KeptData)) {
+        let data = |number: &u64| {
+            let mut data = KeptData {
+                node: NodeId::numbered(*number),
+                voted: true,
+                conflict: false,
+                head: Height(70),
+                oldest: Height(0),
+                removed_ms: *number,
+                key_destroyed: true,
+                release: Release::None,
+                archive: false,
+                ordered: None,
+                disk: None,
+            };
+            change(&mut data);
+            data
+        };
+        self.state.retention = Retention::restored(
+            numbers.iter().map(data),
+            self.state.kernel.rules.keep_replaced,
+            0,
+        );
+    }
+
+    /// Lets the reader of a node's data call. Returns whether it is to go on.
+    fn read(&mut self, number: u8, holds: &BlockRanges) -> bool {
+        let offered = HistoryOffer {
+            reader: ProcessId([number; 16]),
+            node: Some(NodeId::numbered(number.into())),
+            holds: Some(holds.clone()),
+        };
+        let work = offer(&mut self.state, offered, true, self.now).unwrap();
+        !work.missing.within(holds).is_empty()
+    }
+
+    fn readers(&mut self) -> Vec<NodeId> {
+        wanted_readers(&mut self.state, self.now)
+    }
+
+    fn copies(&self) -> Vec<HistoryWarning> {
+        warnings(&self.state, self.now)
+    }
+
+    fn erased(&self) -> Vec<NodeId> {
+        let places =
+            expiry::kept_places(&self.state, &self.state.kernel.verdicts(self.now), self.now);
+        let erased = places
+            .into_iter()
+            .filter(|place| place.step == Some(KeptStep::Erase));
+        erased.map(|place| place.label).collect()
+    }
+
+    fn report_disks(&mut self, disk_id: u32, free_mib: u64) {
+        for beat in &mut self.beats {
+            beat.resources = Some(Resources {
+                cpu_percent: 0,
+                memory_bytes: 0,
+                disk_free_bytes: free_mib << 20,
+                disk_total_bytes: 100 * GIB,
+                disk_id,
+                data_bytes: 3 * GIB,
+                reads: None,
+                finality: None,
+            });
+        }
+        self.wait(10);
+    }
+}
+
+#[test]
+fn blocks_that_no_running_node_holds_are_missing_and_the_advice_names_a_holder() {
+    let mut network = Network::replaced();
+    assert_eq!(network.copies(), [missing(blocks(1, 60), &[])]);
+    network.beats[4].oldest = Height(1);
+    network.round(&ALL);
+    assert_eq!(
+        network.copies(),
+        [],
+        "node5 holds them, and the others have only just started"
+    );
+    network.wait(20);
+    assert_eq!(network.copies(), [missing(blocks(1, 60), &[5])]);
+}
+
+#[test]
+fn only_trusted_and_intact_copies_count() {
+    let changes: [(Change, BlockRanges); 4] = [
+        (
+            |network| network.record(5).standing = Standing::Undecided,
+            blocks(1, 60),
+        ),
+        (|network| network.beats[4].data_lost = true, blocks(1, 60)),
+        (
+            |network| network.beats[4].unfit = Some(Notice::new(UNFIT_CONFLICT, "")),
+            blocks(1, 60),
+        ),
+        (|network| network.beats[4].gaps = blocks(7, 9), blocks(7, 9)),
+    ];
+    for (index, (change, expected)) in changes.into_iter().enumerate() {
+        let mut network = Network::replaced();
+        network.beats[4].oldest = Height(1);
+        change(&mut network);
+        network.round(&ALL);
+        let [HistoryWarning::HistoryMissing { blocks, .. }] = &network.copies()[..] else {
+            panic!("{index}: {:?}", network.copies());
+        };
+        assert_eq!(*blocks, expected, "{index}");
+    }
+}
+
+#[test]
+fn damage_and_pruning_on_purpose_are_not_missing_history() {
+    let mut network = Network::replaced();
+    for beat in &mut network.beats {
+        (beat.history, beat.floor) = (None, Some(Height(61)));
+        beat.damage = Some(DamageReport {
+            block: Some(Height(80)),
+        });
+    }
+    network.wait(600);
+    assert_eq!(network.copies(), []);
+    network.beats[0].floor = Some(Height(41));
+    network.wait(10);
+    assert_eq!(network.copies(), [missing(blocks(41, 60), &[])]);
+}
+
+#[test]
+fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
+    let mut network = Network::replaced();
+    network.beats[0].oldest = Height(1);
+    for oldest in (50..60).rev() {
+        network.beats[1].oldest = Height(oldest);
+        network.wait(120);
+        assert_eq!(network.copies(), []);
+    }
+    network.wait(120);
+    let low = HistoryWarning::HistoryCopiesLow {
+        blocks: blocks(1, 49),
+        wanted: 2,
+        nodes: labels(&[2, 3, 4]),
+    };
+    assert_eq!(network.copies(), [low]);
+    network.beats[1].oldest = Height(1);
+    network.wait(600);
+    assert_eq!(network.copies(), []);
+}
+
+#[test]
+fn kept_data_is_probed_in_turn_and_read_until_a_node_has_its_blocks() {
+    let mut network = Network::replaced();
+    network.keep(&[11, 12, 13, 14], |_| {});
+    assert_eq!(network.copies(), [restoring(blocks(1, 60))]);
+    assert_eq!(network.readers(), labels(&[11, 12]));
+    assert!(
+        !network.read(11, &BlockRanges::default()),
+        "its disk was wiped"
+    );
+    assert!(network.read(12, &blocks(1, 30)));
+    assert!(!network.read(14, &blocks(1, 70)), "nobody has started it");
+    assert_eq!(
+        network.readers(),
+        labels(&[13, 14]),
+        "the newest blocks come first"
+    );
+    network.now += Duration::from_secs(5);
+    assert!(network.read(13, &blocks(20, 70)));
+    network.now -= Duration::from_secs(5);
+    network.wait(10);
+    let offered = Vec::from_iter(network.offers.iter().filter_map(|offer| offer.node.clone()));
+    assert_eq!(offered, labels(&[13]));
+    network.beats[2].oldest = Height(1);
+    network.wait(10);
+    assert_eq!((network.readers(), network.copies()), (vec![], vec![]));
+    assert!(!network.read(13, &blocks(20, 70)));
+}
+
+#[test]
+fn blocks_below_a_lost_one_are_not_promised() {
+    let mut network = Network::replaced();
+    network.keep(&[11], |_| {});
+    network.readers();
+    network.read(11, &blocks(1, 30).with(&blocks(40, 70)));
+    assert_eq!(
+        network.copies(),
+        [missing(blocks(1, 39), &[]), restoring(blocks(40, 60))]
+    );
+}
+
+#[test]
+fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
+    let fault = |network: &Network| match &network.copies()[..] {
+        [
+            HistoryWarning::HistoryMissing {
+                fault: Some(fault), ..
+            },
+        ] => Some(fault.code.clone()),
+        _ => None,
+    };
+    let mut network = Network::replaced();
+    network.keep(&[11], |_| {});
+    network.readers();
+    network.wait(60);
+    assert_eq!(network.readers(), []);
+    assert_eq!(fault(&network).as_deref(), Some("reader_silent"));
+    network.wait(120);
+    assert_eq!(network.readers(), labels(&[11]), "it is tried again");
+    assert_eq!(fault(&network).as_deref(), Some("reader_silent"));
+    for second in 0..200 {
+        assert!(network.read(11, &blocks(1, 70)));
+        assert_eq!(
+            fault(&network).as_deref(),
+            (second >= 180).then_some("stalled"),
+            "{second}"
+        );
+        network.now -= Duration::from_secs(9);
+        network.wait(10);
+    }
+}
+
+#[test]
+fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_return() {
+    let mut network = Network::replaced();
+    let mut out = Output::new(
+        Moment {
+            now: network.now,
+            wall_ms: 0,
+        },
+        1,
+    );
+    assert_eq!(
+        accept_loss(&mut network.state, &blocks(61, 99), &mut out),
+        Err(Refusal::NothingMissing)
+    );
+    accept_loss(&mut network.state, &blocks(1, 99), &mut out).unwrap();
+    for effect in out.finish().0 {
+        if let Effect::Persist(write) = effect {
+            network.stored.write(&write).unwrap();
+        }
+    }
+    assert_eq!(network.stored.accepted_loss.blocks, blocks(1, 60));
+    assert_eq!(network.copies(), []);
+
+    network.keep(&[11], |data| data.release = Release::Time);
+    assert_eq!(
+        (network.readers(), network.erased()),
+        (labels(&[11]), vec![]),
+        "it may be a copy"
+    );
+    network.read(11, &blocks(65, 70));
+    assert_eq!(network.erased(), labels(&[11]));
+
+    network.beats[0].oldest = Height(31);
+    network.wait(10);
+    assert_eq!(network.stored.accepted_loss.blocks, blocks(1, 30));
+    network.beats[0].oldest = Height(61);
+    network.keep(&[], |_| {});
+    network.wait(10);
+    assert_eq!(network.copies(), [missing(blocks(31, 60), &[])]);
+}
+
+#[test]
+fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node() {
+    let mut network = Network::replaced();
+    network.keep(&[11, 12], |data| {
+        (data.oldest, data.disk) = (Height(61), Some(7));
+    });
+    for (disk, free_mib, erased) in [
+        (7, 4_000, vec![]),
+        (8, 100, vec![]),
+        (7, 2_559, labels(&[11])),
+    ] {
+        network.report_disks(disk, free_mib);
+        assert_eq!(network.erased(), erased, "{disk} {free_mib}");
+    }
+    let mut out = Output::new(
+        Moment {
+            now: network.now,
+            wall_ms: 0,
+        },
+        1,
+    );
+    network
+        .state
+        .retention
+        .erased(&NodeId::numbered(11), &mut out);
+    assert_eq!(network.erased(), [], "the figures are from before");
+    network.report_disks(7, 2_559);
+    assert_eq!(network.erased(), labels(&[12]));
+}
+
+#[test]
+fn a_spare_copy_yields_to_a_successor_and_the_last_copy_never_does() {
+    let mut network = Network::replaced();
+    network.keep(&[11], |data| data.disk = Some(7));
+    network.report_disks(7, 100);
+    let lose_quorum = |network: &mut Network| {
+        for _ in 0..12 {
+            network.round(&[1, 2]);
+        }
+    };
+    lose_quorum(&mut network);
+    assert_eq!(network.erased(), [], "it has the last copy");
+    network.beats[0].oldest = Height(1);
+    network.wait(10);
+    assert_eq!(network.erased(), [], "no seat is vacant");
+    lose_quorum(&mut network);
+    assert_eq!(network.erased(), labels(&[11]));
+    network.keep(&[11], |data| {
+        (data.disk, data.key_destroyed) = (Some(7), false);
+    });
+    assert_eq!(network.erased(), [], "it may be a survivor");
+    network.keep(&[11], |data| data.disk = Some(7));
+    network.beats[0].gaps = blocks(5, 5);
+    lose_quorum(&mut network);
+    assert_eq!(network.erased(), [], "it has the last receipts of a block");
+}

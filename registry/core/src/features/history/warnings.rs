@@ -1,0 +1,229 @@
+//! Conditions about the copies of old blocks.
+
+use std::fmt;
+
+use axolotl_common::{BlockRanges, Height, NodeId, registry_api::Notice};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::{
+    copies::{self, Census},
+    restoration,
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    kernel::nodes::Node,
+    mutant,
+    types::{
+        policy::{Declaration, Policy},
+        text::names,
+    },
+};
+
+/// Most nodes that an advice names.
+const NAMED_NODES: usize = 4;
+
+/// A warning about the copies of old blocks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum HistoryWarning {
+    /// No running node holds some blocks, and the registry cannot restore them.
+    HistoryMissing {
+        /// The blocks.
+        blocks: BlockRanges,
+        /// Nodes that are down and may hold them.
+        nodes: Vec<NodeId>,
+        /// Why stored copies were of no use, if there are some.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        fault: Option<Notice>,
+    },
+    /// No running node holds some blocks yet: they are fetched from kept data or the archive.
+    HistoryRestoring {
+        /// The blocks.
+        blocks: BlockRanges,
+    },
+    /// Too few running nodes hold some blocks, and no backfill makes progress.
+    HistoryCopiesLow {
+        /// The blocks.
+        blocks: BlockRanges,
+        /// Copies that there should be.
+        wanted: usize,
+        /// The nodes that lack them.
+        nodes: Vec<NodeId>,
+    },
+}
+
+impl HistoryWarning {
+    /// Declares each warning as a condition.
+    pub fn declarations() -> Vec<Declaration> {
+        let blocks = || BlockRanges::of(Height(1), Height(97_953));
+        vec![
+            Policy::critical("AxolotlHistoryMissing")
+                .after(60)
+                .of(&Self::HistoryMissing {
+                    blocks: blocks(),
+                    nodes: vec![NodeId::numbered(1)],
+                    fault: None,
+                }),
+            Policy::INFO
+                .fails_check()
+                .of(&Self::HistoryRestoring { blocks: blocks() }),
+            Policy::warning("AxolotlHistoryCopiesLow")
+                .after(60)
+                .fails_strict()
+                .of(&Self::HistoryCopiesLow {
+                    blocks: blocks(),
+                    wanted: 2,
+                    nodes: vec![NodeId::numbered(5)],
+                }),
+        ]
+    }
+}
+
+impl fmt::Display for HistoryWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HistoryMissing {
+                blocks,
+                nodes,
+                fault,
+            } => {
+                write!(
+                    f,
+                    "history is missing: no running node holds {blocks} with receipts"
+                )?;
+                if let Some(fault) = fault {
+                    write!(f, " ({fault})")?;
+                }
+                f.write_str("; ")?;
+                if !nodes.is_empty() {
+                    write!(f, "start {} with its data, or ", names(nodes, " or "))?;
+                }
+                f.write_str(
+                    "run `axolotl snapshot serve PATH` on an old data directory or snapshot. If no copy is left: \
+                     `axolotl recover --accept-lost-history`",
+                )
+            }
+            Self::HistoryRestoring { blocks } => write!(
+                f,
+                "no running node holds {blocks} yet; restoring from kept data or the archive"
+            ),
+            Self::HistoryCopiesLow {
+                blocks,
+                wanted,
+                nodes,
+            } => write!(
+                f,
+                "fewer than {wanted} running nodes hold {blocks}, and backfill makes no progress; check the log and the free \
+                 disk space of {}",
+                names(nodes, ", ")
+            ),
+        }
+    }
+}
+
+/// Returns the warnings that hold now.
+pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
+    let (state, own) = (&cluster.kernel, &cluster.restoration);
+    let census = Census::of(state, &state.verdicts(now), now);
+    let Some(census) = census.filter(|_| !state.fleet.is_shut_down() && !mutant!(HistoryUnwatched))
+    else {
+        return Vec::new();
+    };
+    let known = own.accepted().with(&census.damaged());
+    let outlook = restoration::outlook(cluster, &census, now);
+    let (mut lost, mut restoring) = (
+        outlook.lost.without(&known),
+        outlook.restorable.without(&known),
+    );
+    let has_stalled = !restoring.is_empty() && own.has_stalled(now);
+    if has_stalled {
+        lost = lost.with(&std::mem::take(&mut restoring));
+    }
+    let mut warnings = Vec::new();
+    if !lost.is_empty() {
+        let stalled = has_stalled.then(|| {
+            Notice::new(
+                "stalled",
+                "a stored copy is offered, but no node takes it: see their logs",
+            )
+        });
+        warnings.push(HistoryWarning::HistoryMissing {
+            nodes: to_start(cluster, &census, &lost),
+            fault: stalled.or_else(|| unreadable(cluster)),
+            blocks: lost,
+        });
+    }
+    if !restoring.is_empty() {
+        warnings.push(HistoryWarning::HistoryRestoring { blocks: restoring });
+    }
+    let (scarce, wanted) = census.scarce();
+    let scarce = scarce.without(&known);
+    if !scarce.is_empty() && !own.is_progressing(now) {
+        let keepers = census
+            .holders
+            .iter()
+            .filter(|holder| holder.beat.history.is_some());
+        let lacking = keepers.filter(|holder| !scarce.without(&holder.blocks).is_empty());
+        warnings.push(HistoryWarning::HistoryCopiesLow {
+            nodes: lacking
+                .map(|holder| holder.node.record.label.clone())
+                .collect(),
+            blocks: scarce,
+            wanted,
+        });
+    }
+    warnings
+}
+
+/// Returns why the first unreadable data cannot be read.
+fn unreadable(cluster: &Cluster) -> Option<Notice> {
+    let mut nodes = cluster
+        .retention
+        .all()
+        .keys()
+        .chain(cluster.kernel.fleet.managed().keys());
+    let (node, fault) = nodes.find_map(|node| Some((node, cluster.restoration.failure(node)?)))?;
+    Some(Notice::new(
+        &fault.code,
+        format!("cannot read the data of {node}: {fault}"),
+    ))
+}
+
+/// Returns the nodes that are down and may hold some of these blocks: those that reported them first, then the oldest.
+fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec<NodeId> {
+    let state = &cluster.kernel;
+    let rank = |node: &Node| {
+        let record = &node.record;
+        let runs = census
+            .holders
+            .iter()
+            .any(|holder| holder.node.record.label == record.label);
+        let was_trusted =
+            state.is_trusted(record) || state.membership.has_named(&record.public_key);
+        let found = record
+            .instance
+            .as_ref()
+            .and_then(|instance| cluster.restoration.found_in(instance));
+        let reported = node.live.beat.as_ref().map(|(_, beat)| {
+            copies::claimed(state, beat).within(&BlockRanges::of(Height(0), beat.height))
+        });
+        let holds = found
+            .cloned()
+            .or(reported)
+            .map(|held| !held.within(blocks).is_empty());
+        let may_help =
+            was_trusted && !runs && !node.has_lost_data() && record.superseded_by.is_none();
+        (may_help && holds != Some(false))
+            .then(|| (holds.is_none(), record.number, record.label.clone()))
+    };
+    let mut ranked: Vec<_> = state.nodes.all().values().filter_map(rank).collect();
+    ranked.sort();
+    ranked
+        .into_iter()
+        .take(NAMED_NODES)
+        .map(|(.., label)| label)
+        .collect()
+}

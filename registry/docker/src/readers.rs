@@ -1,0 +1,128 @@
+//! Readers of the volumes of stopped nodes. Their containers have no node's label, and the engine removes them when they exit.
+
+use std::collections::HashMap;
+
+use axolotl_common::NodeId;
+use axolotl_registry_runtime::{ReaderSpec, RuntimeFault};
+use bollard::{
+    models::{ContainerCreateBody, HealthConfig, HostConfig, Mount},
+    query_parameters::{CreateContainerOptions, InspectContainerOptions, RemoveContainerOptions},
+};
+
+use super::{
+    Inner,
+    container::NETWORK,
+    create::{DATA_DIR, USER_ID, data_mount},
+    engine::EngineError,
+    ignore_missing,
+};
+
+/// Returns the name of the container that reads the volume of a node.
+fn name(inner: &Inner, node: &NodeId) -> String {
+    format!("{}-{node}-reader", inner.options.network)
+}
+
+/// Returns the volume with a node's data: the registry's, or that of a container of the Compose file.
+pub(super) async fn volume(inner: &Inner, node: &NodeId) -> Result<Option<String>, EngineError> {
+    if let Some(volume) = inner.volume_of(node).await? {
+        return Ok(Some(volume));
+    }
+    let newest = inner
+        .containers(Some(node))
+        .await?
+        .into_iter()
+        .max_by_key(|container| container.created);
+    let Some(id) = newest.map(|container| container.id) else {
+        return Ok(None);
+    };
+    let inspect = |docker: bollard::Docker| async move {
+        docker
+            .inspect_container(&id, None::<InspectContainerOptions>)
+            .await
+    };
+    let mounts = inner.engine.call(inspect).await?.mounts.unwrap_or_default();
+    let data = mounts
+        .into_iter()
+        .find(|mount| mount.destination.as_deref() == Some(DATA_DIR));
+    Ok(data.and_then(|mount| mount.name))
+}
+
+/// Starts the reader of a node's volume, unless it runs.
+pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
+    let (options, name) = (&inner.options, name(inner, &spec.node));
+    if inner.runs(&name).await? {
+        return Ok(());
+    }
+    remove(inner, &spec.node).await?;
+    let volume = volume(inner, &spec.node)
+        .await?
+        .ok_or(RuntimeFault::NoData)?;
+    let image = match &spec.release {
+        Some(release) => inner.pinned.resolve(&inner.engine, release).await?,
+        None => inner.wanted_image().await?,
+    };
+    let environment = spec.environment(&options.registry_url);
+    let memory = i64::try_from(options.memory).unwrap_or(i64::MAX);
+    let body = ContainerCreateBody {
+        image: Some(image),
+        cmd: Some(spec.arguments(DATA_DIR)),
+        user: Some(format!("{USER_ID}:{USER_ID}")),
+        env: Some(
+            environment
+                .map(|(name, value)| format!("{name}={value}"))
+                .into(),
+        ),
+        labels: Some(HashMap::from([(
+            NETWORK.to_owned(),
+            options.network.clone(),
+        )])),
+        healthcheck: Some(HealthConfig {
+            test: Some(vec!["NONE".to_owned()]),
+            ..HealthConfig::default()
+        }),
+        host_config: Some(HostConfig {
+            network_mode: Some(options.network.clone()),
+            mounts: Some(vec![Mount {
+                read_only: Some(true),
+                ..data_mount(&volume)
+            }]),
+            auto_remove: Some(true),
+            readonly_rootfs: Some(true),
+            cap_drop: Some(vec!["ALL".to_owned()]),
+            security_opt: Some(vec!["no-new-privileges:true".to_owned()]),
+            memory: Some(memory),
+            memory_swap: Some(memory),
+            ..HostConfig::default()
+        }),
+        ..ContainerCreateBody::default()
+    };
+    let named = CreateContainerOptions {
+        name: Some(name),
+        ..CreateContainerOptions::default()
+    };
+    let create =
+        |docker: bollard::Docker| async move { docker.create_container(Some(named), body).await };
+    match inner.engine.call(create).await {
+        Ok(made) => Ok(inner.start(&made.id).await?),
+        // The last one is still being removed; the next call starts this one.
+        Err(error) if error.is_conflict() => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Removes the reader of a node's volume, running or not.
+pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), EngineError> {
+    let name = name(inner, node);
+    let options = RemoveContainerOptions {
+        force: true,
+        ..RemoveContainerOptions::default()
+    };
+    let remove = |docker: bollard::Docker| async move {
+        docker.remove_container(&name, Some(options)).await
+    };
+    match inner.engine.call(remove).await {
+        // The engine is removing it already.
+        Err(error) if error.is_conflict() => Ok(()),
+        removed => ignore_missing(removed),
+    }
+}

@@ -1,0 +1,23 @@
+//! The readers of stored history that the runtime starts.
+
+use axolotl_common::{NodeId, tokens::Token};
+
+use super::{Registry, ServiceError};
+
+impl Registry {
+    /// Returns the token with which the readers of this process offer blocks.
+    pub fn reader_token(&self) -> Token {
+        self.token_key().token(self.0.outside.reader_token.clone())
+    }
+
+    /// Returns the nodes whose data should be read, and the release that is to read it.
+    pub(crate) async fn wanted_readers(
+        &self,
+    ) -> Result<(Vec<NodeId>, Option<String>), ServiceError> {
+        self.with_core(|core, at| {
+            let release = core.cluster().upgrades.proven().map(str::to_owned);
+            (core.wanted_readers(at.now), release)
+        })
+        .await
+    }
+}

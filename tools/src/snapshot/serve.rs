@@ -1,0 +1,137 @@
+//! `axolotl snapshot serve`: gives a running chain the old blocks in a data directory or a snapshot.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_chain::{
+    read_snapshot_blocks,
+    stored::{KeptBlocks, StoredHistory},
+};
+use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
+use axolotl_common::{BlockRanges, NodeId, registry_api::HistoryWork, tokens::Token};
+use axolotl_service::http_client::Trust;
+use axolotl_settings::Sources;
+use axolotl_storage::{DataDir, files::At};
+use clap::Args;
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+use crate::{
+    history::{
+        self, Reader,
+        snapshot::{SnapshotBlocks, Stream},
+    },
+    locate::{ChainArgs, Purpose},
+};
+
+/// Arguments of `axolotl snapshot serve`.
+#[derive(Args, Clone, Debug)]
+pub struct ServeArgs {
+    /// Data directory of a stopped node, or a snapshot with blocks. It is only read, and needs no key.
+    path: PathBuf,
+    /// The node whose data this is, if the registry's runtime starts the command.
+    #[arg(long, hide = true, requires = "reader_token")]
+    managed: Option<NodeId>,
+    /// The token that the runtime gives it.
+    #[arg(long, env = "READER_TOKEN", hide = true, hide_env_values = true)]
+    reader_token: Option<Token>,
+    #[command(flatten)]
+    chain: ChainArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl ServeArgs {
+    fn registry(&self, sources: &Sources) -> anyhow::Result<RegistryClient> {
+        let Some((token, urls)) = self.reader_token.as_ref().zip(self.chain.registry.named())
+        else {
+            return self
+                .chain
+                .operator(&self.chain.find(sources, Purpose::Operate)?);
+        };
+        let trust = token.ca().map_or(Trust::System, |ca| {
+            Trust::Registry(Arc::new(move || Some(ca)))
+        });
+        RegistryClient::new(urls.parse()?, trust, Some(token.reveal().parse()?))
+    }
+}
+
+/// Serves the blocks until the chain has all that it lacked of them.
+///
+/// # Errors
+/// When the path holds no blocks of this chain, or none that it lacks; or when the registry refuses or is away.
+pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()> {
+    let (path, registry) = (&args.path, args.registry(sources)?);
+    path.metadata().at("open", path)?;
+    let reader = Reader::new(&registry, args.managed.clone());
+    let work = reader.ask().await?;
+    let (mut served, mut missing) = (BlockRanges::default(), work.missing.clone());
+    if !missing.is_empty() {
+        let history = open(path, &work, &registry)
+            .await
+            .with_context(|| path.display().to_string())?;
+        let holds = history.holds();
+        let bar = output::long_bar(missing.within(&holds).count());
+        let progress = |left: &BlockRanges| {
+            bar.set_position(bar.length().unwrap_or(0).saturating_sub(left.count()));
+        };
+        let left = reader.serve(history, progress).await;
+        bar.finish_and_clear();
+        missing = left?;
+        served = work.missing.without(&missing);
+        if served.is_empty() && args.managed.is_none() {
+            bail!(
+                "{} holds {holds}, and the chain lacks {missing}; try another copy",
+                path.display()
+            );
+        }
+    }
+    let text = match (args.output.json, missing.is_empty()) {
+        (true, _) => json!({ "restored": served, "missing": missing }).to_string(),
+        (false, true) if served.is_empty() => "No block is missing.".to_owned(),
+        (false, true) => format!("Restored {served}. No block is missing."),
+        (false, false) => format!("Restored {served}. Still missing: {missing}."),
+    };
+    output::print(&format!("{text}\n"))
+}
+
+async fn open(
+    path: &Path,
+    work: &HistoryWork,
+    registry: &RegistryClient,
+) -> anyhow::Result<Box<dyn StoredHistory>> {
+    let (path, origin) = (path.to_owned(), work.origin);
+    if path.is_dir() {
+        // Hashes prove the blocks in any case, so a damaged file of the genesis is no obstacle.
+        let found = DataDir::genesis_hash_in(&path).ok().flatten();
+        ensure!(
+            found.is_none_or(|found| found == work.genesis_hash),
+            "it holds another chain than the registry runs"
+        );
+        return Ok(Box::new(
+            spawn_blocking(move || KeptBlocks::open(&path, origin)).await??,
+        ));
+    }
+    let spec = history::spec(registry).await?;
+    let stream: Stream =
+        Arc::new(move |take| Ok(read_snapshot_blocks(&spec, &mut File::open(&path)?, take)?));
+    // Only the end of a snapshot says where its blocks begin.
+    let survey = move || {
+        let mut holds = BlockRanges::default();
+        let read = stream(&mut |run| {
+            holds = holds.with(&run.iter().map(|block| block.proof.height()).collect());
+            true
+        });
+        match read {
+            Err(error) if holds.is_empty() => return Err(error),
+            Err(error) => output::note(&format!("warning: {error}; using its {holds}")),
+            Ok(()) => {}
+        }
+        Ok(SnapshotBlocks::new(stream, holds))
+    };
+    Ok(Box::new(spawn_blocking(survey).await??))
+}
