@@ -80,7 +80,11 @@ impl FilledChain {
         // Keys of nodes and of registries lie in files of the same form.
         let authority = DataDir::open(&cluster.home().join("authority"))?;
         let file = authority.path().join("node.key");
-        let key = authority.key().public().to_string();
+        // Earlier releases take only the public key, and add no epochs.
+        let key = match arguments.contains(&"--epochs") {
+            true => file.display().to_string(),
+            false => authority.key().public().to_string(),
+        };
         let arguments = [arguments, &["--authority-key", key.as_str()]].concat();
         let filled = fill(cluster, &arguments).await?;
 

@@ -43,6 +43,7 @@ pub mod machines;
 pub mod membership;
 pub mod middleman;
 pub mod monitoring;
+pub mod old_history;
 pub mod ports;
 pub mod posts;
 pub mod processes;

@@ -45,6 +45,7 @@ from .client import (
 from .delay import peer_round_trip
 from .large_state import account, start_large
 from .migration import migration
+from .old_chains import adopt_filled, backfill
 
 Figures = Iterator[tuple[str, float]]
 
@@ -329,14 +330,10 @@ def replace_leader(chain: Chain) -> float:
 
 def state(chain: Chain) -> Figures:
     """replacement of a validator among a million accounts and as many slots, by state sync and by a spare"""
-    size, nodes = chain.scaled(1_000_000), [chain.home / f"nodes/node{number}/data" for number in range(1, 5)]
-    authority = json.loads(chain.run("keys", "init", "--json", "--data-dir", "authority"))["public_key"]
+    size = chain.scaled(1_000_000)
     # With fewer than 1,000 blocks, a new node would execute them instead of copying the state.
-    chain.run("bench", "fill", "--blocks", 1200, "--accounts", size, "--slots", size, "--min-block-interval", "250ms",
-              "--authority-key", authority, "--keys", *nodes)
-    yield "Disk of a node, MB", sum(path.stat().st_blocks for path in nodes[0].rglob("*")) * 512 / 1e6
-    chain.run("registry", "adopt", "--genesis", nodes[0] / "genesis.json", "--authority-key", "authority/node.key",
-              "--data-dir", chain.home / "registry")
+    adopt_filled(chain, "--blocks", 1200, "--accounts", size, "--slots", size)
+    yield "Disk of a node, MB", sum(path.stat().st_blocks for path in (chain.home / "nodes/node1/data").rglob("*")) * 512 / 1e6
     for spares, name in enumerate(["by state sync", "by a spare"]):
         chain.start("--spares", spares)
         yield f"Leader stopped, until replaced {name}, s", replace_leader(chain)
@@ -531,6 +528,6 @@ def upgrade(chain: Chain) -> Figures:
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, reads, transfers, rest, failover, disk, origin, finality, contracts, validators, recovery, hang, state,
-                 grown, overload, distant, backup, upgrade, migration)
+                 backfill, grown, overload, distant, backup, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

@@ -14,6 +14,8 @@ async fn figures(samples: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(binaries::repository().join("scripts/figures.sh"))
         .args(["--runs", "1", "--scale", "0.01", "--out"])
         .arg(samples)
+        .arg("--cache")
+        .arg(samples.with_extension("cache"))
         .args(arguments)
         .env("AXOLOTL_BIN", binaries::directory()?)
         .kill_on_drop(true)
@@ -45,7 +47,7 @@ async fn figures_are_measured_alone_and_beside_a_baseline() -> anyhow::Result<()
 #[tokio::test]
 async fn figures_are_measured_on_grown_overloaded_and_distant_chains() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let parts = ["grown", "overload", "distant"];
+    let parts = ["grown", "overload", "distant", "backfill"];
     let table = figures(&directory.path().join("samples.jsonl"), &parts).await?;
     for part in parts {
         ensure!(table.contains(&format!("| {part} |")), "{table}");

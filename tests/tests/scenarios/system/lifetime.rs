@@ -6,7 +6,8 @@
 //! A deployment has managed or hand-started nodes, sled or etcd, and a small or large genesis. It may have zones, spares,
 //! owners, TLS and tokens. Services start and stop by the lines of `deploy/systemd`. The test checks that:
 //!
-//! - there is one chain, with every transaction that the client got a receipt for;
+//! - there is one chain, with every transaction that the client got a receipt for, and with the receipts and logs of its first
+//!   blocks, although successors backfill more slowly than the steps follow each other;
 //! - an accepted command takes effect, a refused one has none, and a timeout says that the outcome is unknown;
 //! - a failure causes what the status said that it would;
 //! - a halt is reported, and ends by the advice of the status; the simulator checks the same with faults that are never lifted

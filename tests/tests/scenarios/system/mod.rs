@@ -40,6 +40,7 @@ mod moving_in;
 mod name_servers;
 mod observers;
 mod offline_keys;
+mod old_blocks;
 mod old_validators;
 mod operator;
 mod overload;

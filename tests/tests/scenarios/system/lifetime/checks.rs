@@ -134,9 +134,11 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
         .map(|node| &node.rpc_url)
         .chain([gateway])
     {
-        site.client
-            .check(&JsonRpc::over(site.http.clone(), url)?)
-            .await?;
+        let node = JsonRpc::over(site.http.clone(), url)?;
+        site.client.check(&node).await?;
+        if let Some(history) = &site.history {
+            eventually("the first blocks", async || history.check(&node).await).await?;
+        }
     }
     if !site.shell.lacks("verify").await? {
         let axolotl = async |line: &str| site.shell.run(&format!("{REMOTE} {line}")).await;

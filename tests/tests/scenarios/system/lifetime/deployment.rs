@@ -8,12 +8,15 @@ use axolotl_tests::{
     dice::Dice,
     files,
     ports::{Ports, free_port},
+    soak,
 };
 use serde_json::Value;
 
 use super::shell::{Kind, Shell, Unit};
 
 pub(super) const VALIDATORS: usize = 4;
+/// The development account that writes the first blocks.
+pub(super) const HISTORIAN: usize = 1;
 /// Every token of a secure deployment, except for the registry's admin and join tokens.
 pub(super) const TOKEN: &str = "5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e";
 const TLS: &str = "TLS_CERT_FILE=$PWD/cert.pem TLS_KEY_FILE=$PWD/key.pem RPC_TOKEN_FILE=$PWD/token";
@@ -36,6 +39,8 @@ pub(super) struct Deployment {
     pub(super) origin: u64,
     /// A continuous backup in `archive`, which all replicas share. Its password is the token.
     pub(super) archived: bool,
+    /// Whether new nodes use state sync, and backfill so slowly that the next steps find them at it.
+    pub(super) slow_backfill: bool,
     /// The machine of each validator, then of each spare.
     pub(super) machines: Vec<usize>,
 }
@@ -78,12 +83,23 @@ impl Deployment {
             large: dice.one_in(3),
             origin,
             archived: true,
+            slow_backfill: true,
             machines,
         }
     }
 
     pub(super) fn spares(&self) -> usize {
         self.machines.len() - VALIDATORS
+    }
+
+    /// Returns the settings that all nodes share.
+    fn of_nodes(&self) -> Vec<String> {
+        // The client adds two or three blocks a second, so a backfill takes a third as long as the life so far.
+        let rate = format!("BACKFILL_RATE={}", if soak() { 40 } else { 8 });
+        let slow = ["SYNC=snapshot".to_owned(), rate]
+            .into_iter()
+            .filter(|_| self.slow_backfill);
+        slow.chain(["ADDRESS_INDEX=true".to_owned()]).collect()
     }
 
     fn if_secure<'a>(&self, settings: &'a str) -> &'a str {
@@ -122,7 +138,8 @@ impl Deployment {
             };
             let settings = format!(
                 "NODE_ID={name} BIND_ADDR={host} ADVERTISE_ADDR={host} PORT={p2p} HTTP_PORT={http} RPC_PORT={rpc} \
-                 JOIN_TOKEN_FILE=join_token ADDRESS_INDEX=true {zone} {registry} {tls}"
+                 JOIN_TOKEN_FILE=join_token {} {zone} {registry} {tls}",
+                self.of_nodes().join(" ")
             );
             shell.write_settings(&name, &settings).await?;
             units.push(Unit::new(
@@ -152,9 +169,9 @@ impl Deployment {
     }
 
     async fn write_genesis(&self, shell: &Shell) -> anyhow::Result<()> {
-        let funder = Account::dev(0).address();
+        let [funder, historian] = [0, HISTORIAN].map(|index| Account::dev(index).address());
         let mut line = format!(
-            "axolotl genesis template --chain-id 4242 --fund {funder}=1000000ether --out chain.json"
+            "axolotl genesis template --chain-id 4242 --fund {funder}=1000000ether --fund {historian}=100ether --out chain.json"
         );
         for number in (1..=VALIDATORS).filter(|_| self.owners) {
             line += &format!(
@@ -241,10 +258,11 @@ impl Deployment {
             return Ok("RUNTIME=none".to_owned());
         }
         let Ports { p2p, http, rpc, .. } = Ports::reserve()?;
+        let shared = self.of_nodes();
         let of_nodes = self
             .if_secure(TLS)
             .split_whitespace()
-            .chain(["ADDRESS_INDEX=true"])
+            .chain(shared.iter().map(String::as_str))
             .chain(self.zones.then_some("ZONE=m0"));
         Ok(format!(
             "RUNTIME=process P2P_PORT_BASE={p2p} HTTP_PORT_BASE={http} RPC_PORT_BASE={rpc} NODE_REGISTRY_URL={urls} NODE_ENV={} {}",

@@ -75,6 +75,9 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
         site.http.clone(),
         &site.units[site.all(Kind::Gateway)[0]].url,
     )?;
+    if let Some(history) = &site.history {
+        history.check(&gateway).await?;
+    }
     for hash in site.client.hashes() {
         gateway
             .receipt(hash)

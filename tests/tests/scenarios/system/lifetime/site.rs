@@ -3,23 +3,25 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{http::client_of, json_rpc::JsonRpc};
+use axolotl_client::{accounts::Account, http::client_of, json_rpc::JsonRpc};
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
 use axolotl_service::http_client::Trust;
-use axolotl_tests::{posts, processes, wait};
+use axolotl_tests::{old_history::OldHistory, posts, processes, wait};
 use serde_json::Value;
 use tokio::sync::watch;
 
 use super::{
     checks,
     client::Client,
-    deployment::{Deployment, TOKEN, VALIDATORS, registry_dir},
+    deployment::{Deployment, HISTORIAN, TOKEN, VALIDATORS, registry_dir},
     shell::{Kind, Shell, Unit},
 };
 
 /// The program, with the settings of a remote client.
 pub(super) const REMOTE: &str = "env $(<client.env) axolotl";
 const DEADLINE: Duration = Duration::from_secs(90);
+/// Blocks with logs and reverts that precede the first step.
+const OLD_BLOCKS: u64 = 20;
 const POLL: Duration = Duration::from_millis(400);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -48,6 +50,8 @@ pub(super) struct Site {
     pub(super) deployment: Deployment,
     pub(super) units: Vec<Unit>,
     pub(super) client: Client,
+    /// The first blocks, once they are written.
+    pub(super) history: Option<OldHistory>,
     /// Code and node of each alert that has fired, and is not resolved.
     pub(super) alerts: watch::Sender<BTreeSet<(String, String)>>,
     pub(super) http: reqwest::Client,
@@ -61,6 +65,7 @@ impl Site {
         if shell.lacks_flag("genesis import", "--keep-heights").await? {
             deployment.origin = 0;
         }
+        deployment.slow_backfill &= !shell.lacks_flag("node", "--backfill-rate").await?;
         shell.note(&format!("{deployment:?}"));
         let alerts = watch::Sender::new(BTreeSet::new());
         let open = alerts.clone();
@@ -85,6 +90,7 @@ impl Site {
             deployment,
             units,
             client,
+            history: None,
             alerts,
             http,
             shell,
@@ -95,6 +101,12 @@ impl Site {
             site.admit(unit).await?;
         }
         checks::settled(&site).await?;
+        let gateway = JsonRpc::over(
+            site.http.clone(),
+            &site.units[site.all(Kind::Gateway)[0]].url,
+        )?;
+        site.history =
+            Some(OldHistory::write(&gateway, &Account::dev(HISTORIAN), OLD_BLOCKS).await?);
         Ok(site)
     }
 
