@@ -140,16 +140,9 @@ groups:
         expr: axolotl_registry_conditions{alert="AxolotlHistoryMissing", delay="60s", severity!="info"}
         for: 60s
         annotations:
-          summary: No running node holds some old blocks
+          summary: No running node holds some old blocks, or too few do
           description: "axolotl status explains {{ $labels.code }}"
           runbook: docs/runbooks.md#axolotlhistorymissing
-      - alert: AxolotlHistoryCopiesLow
-        expr: axolotl_registry_conditions{alert="AxolotlHistoryCopiesLow", delay="60s", severity!="info"}
-        for: 60s
-        annotations:
-          summary: Too few running nodes hold some old blocks
-          description: "axolotl status explains {{ $labels.code }}"
-          runbook: docs/runbooks.md#axolotlhistorycopieslow
       - alert: AxolotlBackupOverdue
         expr: axolotl_registry_conditions{alert="AxolotlBackupOverdue", delay="20s", severity!="info"}
         for: 20s

@@ -70,7 +70,7 @@ impl HistoryWarning {
             Policy::INFO
                 .fails_check()
                 .of(&Self::HistoryRestoring { blocks: blocks() }),
-            Policy::warning("AxolotlHistoryCopiesLow")
+            Policy::warning("AxolotlHistoryMissing")
                 .after(60)
                 .fails_strict()
                 .of(&Self::HistoryCopiesLow {
