@@ -133,7 +133,8 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         "NO_PROXY" | "REGISTRY_HOSTS" | "ZONE" => "example".to_owned(),
         "FULL_COPIES" | "NODE_CPUS" | "TARGET_NODES" => "2".to_owned(),
         "DATA_BUDGET" | "MEMORY_BUDGET" | "NODE_DISK" | "PROCESS_NODE_MEMORY" => "8g".to_owned(),
-        "MEMPOOL_MAX_TRANSACTIONS"
+        "BACKFILL_RATE"
+        | "MEMPOOL_MAX_TRANSACTIONS"
         | "OBSERVER_TARGET_RPS"
         | "RPC_MAX_LOGS"
         | "RPC_MAX_LOG_BLOCKS" => "1000".to_owned(),

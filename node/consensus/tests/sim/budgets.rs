@@ -47,7 +47,8 @@ fn to_a_full_copy(seed: u64, fault: FleetFault) -> Setup {
         spares: 0,
     };
     let events = vec![(20 * SECOND, Fault::Fleet(fault))];
-    with_budgets(setup(seed, 4, fleet, events, Vec::new(), 70 * SECOND), 5)
+    // A node that reported no budget yet would be designated first.
+    with_budgets(setup(seed, 4, fleet, events, Vec::new(), 70 * SECOND), 0)
 }
 
 /// A full copy is drained and deleted.
