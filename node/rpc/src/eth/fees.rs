@@ -125,7 +125,7 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     let newest = head.header.number;
     let (mut used, mut room, mut tips) = (0_u128, 0_u128, Vec::new());
     let oldest = newest.saturating_sub(SAMPLE_BLOCKS - 1);
-    for height in oldest.max(rpc.origin_height())..=newest {
+    for height in oldest.max(lowest_held(rpc))..=newest {
         let Some(stored) = rpc.block_at(height)? else {
             continue;
         };
@@ -145,6 +145,15 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
         tip: Some(tip),
     };
     Ok(tip)
+}
+
+/// Returns the height from which on the node holds every block. After a restore or a state sync, that is close to the head.
+fn lowest_held(rpc: &Rpc) -> u64 {
+    let oldest = rpc.chain().oldest_block();
+    match rpc.chain().origin().holds_all(oldest) {
+        true => rpc.origin_height(),
+        false => oldest.0,
+    }
 }
 
 /// Tip and gas of each transaction of a block.
@@ -205,7 +214,8 @@ impl History {
             }
             block => rpc.height(block)?.ok_or_else(|| unknown_block(block))?,
         };
-        let count = self.count.min(newest + 1 - rpc.origin_height());
+        // The answer names its oldest block, so a shorter range misleads nobody.
+        let count = self.count.min(newest + 1 - lowest_held(rpc).min(newest));
         let mut history = FeeHistory::default();
         if count == 0 {
             return rpc.json(&history);
