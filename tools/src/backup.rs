@@ -12,6 +12,7 @@ pub(crate) mod follow;
 mod history;
 pub(crate) mod inspect;
 mod known;
+mod packing;
 mod repair;
 mod scrub;
 mod session;
@@ -34,6 +35,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_archive::{ArchiveError, check_new_password};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
@@ -259,6 +261,8 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
             !args.options.state_only,
             Usage("an archive holds all blocks; omit --state-only".to_owned())
         );
+    } else if let Some(password) = &password {
+        check_new_password(password).map_err(|error| Usage(format!("--password-file: {error}")))?;
     }
     let is_endless = args.follow || args.every.is_some();
     // Mistakes that no later attempt gets past.
@@ -379,16 +383,45 @@ impl Job {
     async fn add_base(&self) -> anyhow::Result<Outcome> {
         let (time, started) = (SystemTime::now(), Instant::now());
         let session = self.session().await?;
-        let new = Box::pin(session.take_base()).await?;
-        let has_key = session
-            .save_registry(new.base.holdings.position.timelines.current())
-            .await?;
-        session.retain(&new.base.holdings.position.timelines);
+        let new = match Box::pin(session.take_base()).await {
+            // Retention is otherwise due only after the base that does not fit.
+            Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
+                let bases = session.archive.outline()?.bases.into_iter();
+                let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
+                session.retain(&newest.ok_or(error)?.holdings.position.timelines);
+                Box::pin(session.take_base()).await?
+            }
+            taken => taken?,
+        };
+        let (line, height) = (&new.base.holdings.position.timelines, new.base.height());
+        let has_key = session.save_registry(line.current()).await?;
+        let mut catalog = session.archive.outline()?;
+        // A full base, from nodes that are too old for packs, has the history itself.
+        let mut is_packing = new.contents.older_blocks == 0;
+        while is_packing {
+            let step = Box::pin(packing::step(
+                &session,
+                line,
+                &mut catalog,
+                (height, height),
+            ));
+            is_packing = step.await.context(
+                "the state is stored, but not all older blocks; repeat the command to continue",
+            )?;
+        }
+        session.retain(line);
         Ok(Outcome {
             path: self.url.to_string().into(),
             manifest: Manifest {
                 has_authority_key: Some(has_key),
-                ..Manifest::new(new.base.id, time, &session.spec, &new.contents, new.summary)
+                oldest_block: catalog.oldest_block(line, height).unwrap_or(height),
+                ..Manifest::new(
+                    new.base.id.clone(),
+                    time,
+                    &session.spec,
+                    &new.contents,
+                    new.summary,
+                )
             },
             password_checked: true,
             removed: Vec::new(),

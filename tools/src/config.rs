@@ -146,7 +146,12 @@ fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()>
 }
 
 fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
-    let (values, findings) = scope.resolve(settings)?;
+    let (values, mut findings) = scope.resolve(settings)?;
+    let of_registry = values.get(&Role::Registry);
+    findings.extend(
+        of_registry
+            .and_then(|values| crate::backup::stored::missing_key(values, &settings.sources)),
+    );
     let faults = match scope.role {
         Some(role) => [
             (settings.faults)(role, &values[&role], &settings.sources),

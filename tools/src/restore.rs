@@ -1,9 +1,11 @@
 //! `axolotl restore`: looks at what survives, and brings the chain back in the way that loses least (decision 58).
 //!
-//! It only chooses among the existing procedures and prepares their data. `up` starts the chain.
+//! It only chooses among the existing procedures and prepares their data. `up` starts the chain, and its older
+//! blocks follow.
 
 mod backup;
 mod claims;
+mod history;
 mod plan;
 mod report;
 mod restart;
@@ -21,12 +23,12 @@ use std::{
     time::Duration,
 };
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
 };
-use axolotl_common::registry_api::MAX_SPARES;
+use axolotl_common::{BlockRanges, registry_api::MAX_SPARES};
 use axolotl_settings::{
     Role,
     saved::{SavedSettings, SettingsOrigin},
@@ -38,6 +40,7 @@ use tempfile::TempDir;
 
 use self::{
     backup::Backup,
+    history::Pending,
     plan::Procedure,
     report::Report,
     revive::Decision,
@@ -187,6 +190,24 @@ struct Restore<'a> {
     plan: Plan,
 }
 
+/// What is left to do once the data is in place.
+#[derive(Default)]
+struct Prepared {
+    /// `None` where an interrupted restart was finished.
+    report: Option<Report>,
+    decision: Option<Decision>,
+    history: Option<Pending>,
+}
+
+impl From<Report> for Prepared {
+    fn from(report: Report) -> Self {
+        Self {
+            report: Some(report),
+            ..Self::default()
+        }
+    }
+}
+
 /// A consent that a plan needs.
 struct Consent {
     flag: &'static str,
@@ -197,6 +218,19 @@ struct Consent {
 impl Restore<'_> {
     fn is_restart(&self) -> bool {
         self.plan.procedure == Procedure::Restart
+    }
+
+    /// Whether this command starts the chain, and can therefore deliver older blocks afterwards.
+    fn starts_chain(&self) -> bool {
+        self.args.unpack.is_none() && self.args.claims.is_none()
+    }
+
+    /// Returns the blocks of a restart that come from the backup, if the chain starts before they are all in place.
+    fn promised_history(&self) -> BlockRanges {
+        let span = self.plan.span.as_ref().filter(|_| self.starts_chain());
+        span.map_or_else(BlockRanges::default, |span| {
+            BlockRanges::of(span.holdings.oldest_block, span.holdings.position.height)
+        })
     }
 
     fn consents(&self) -> Vec<Consent> {
@@ -336,7 +370,11 @@ pub async fn run(
     args.spares
         .iter()
         .for_each(|spares| settings.sources.set("SPARE_NODES", spares.to_string()));
-    let (mut report, decision) = Box::pin(prepare(&args, &mut settings, &environment)).await?;
+    let Prepared {
+        mut report,
+        decision,
+        history,
+    } = Box::pin(prepare(&args, &mut settings, &environment)).await?;
     if !args.leaves_site_alone() {
         let mut up = args.up(&settings, &environment)?;
         up.nodes = None;
@@ -360,6 +398,17 @@ pub async fn run(
                 "warning: the chain runs outside systemd. Before the units take it over, set AXOLOTL_CONFIG={} for them, or they may start it without its tokens (docs/disasters.md)",
                 file.path.display()
             ));
+        }
+        if let Some(history) = history {
+            let delivered = async {
+                let registry = site::operator(&up, &settings.sources);
+                history
+                    .deliver(&registry.context("its registry is not running")?)
+                    .await
+            };
+            Box::pin(delivered)
+                .await
+                .context("the chain runs, but lacks older blocks")?;
         }
         report.iter_mut().for_each(|report| report.restored = true);
     }
@@ -391,12 +440,12 @@ fn saved_settings(own: Option<SavedSettings>, backup: Option<&Backup>) -> Vec<Sa
     saved.into_iter().chain(own).collect()
 }
 
-/// Does everything before the start, under the site's lock. There is no report where an interrupted restart was finished.
+/// Does everything before the start, under the site's lock.
 async fn prepare(
     args: &RestoreArgs,
     settings: &mut Settings,
     environment: &Environment,
-) -> anyhow::Result<(Option<Report>, Option<Decision>)> {
+) -> anyhow::Result<Prepared> {
     let (up, staging) = (args.up(settings, environment)?, Staging::of(&args.site)?);
     let site = Site::open(&up, &settings.sources, args.leaves_site_alone())?;
     if staging.is_ready() {
@@ -408,7 +457,8 @@ async fn prepare(
         let was_restart = staging.restart()?.is_some();
         site.publish(&staging, &up, &settings.sources)?;
         if was_restart {
-            return Ok((None, None));
+            output::note("If `axolotl status` then reports missing history, repeat this command.");
+            return Ok(Prepared::default());
         }
     }
     let work = args.work()?;
@@ -475,7 +525,7 @@ async fn prepare(
         if !args.dry_run {
             restart::unpack(&restore, directory)?;
         }
-        return Ok((Some(report), None));
+        return Ok(report.into());
     }
     let needs_staging = restore.is_restart() || restore.restores_registry();
     // A registry that keeps running has its settings.
@@ -487,7 +537,7 @@ async fn prepare(
     restore.check(&trial).await?;
     let decision = Decision::of(&restore)?;
     if args.dry_run {
-        return Ok((Some(report), None));
+        return Ok(report.into());
     }
     restore.obtain_consents()?;
 
@@ -504,5 +554,13 @@ async fn prepare(
         staging.mark_ready()?;
         site.publish(&staging, &restore.up, &settings.sources)?;
     }
-    Ok((Some(report), decision))
+    let history = restore.survey.backup.as_ref().map(|backup| Pending {
+        blocks: backup.history(&restore.plan.end.timelines),
+        promised: restore.promised_history(),
+    });
+    Ok(Prepared {
+        report: Some(report),
+        decision,
+        history,
+    })
 }

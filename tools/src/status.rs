@@ -348,6 +348,16 @@ pub(crate) fn render(
             None => "no block is known to be restorable".to_owned(),
         };
         line(&mut text, &format!("Continuous backup: {progress}"));
+        let healthy = status.nodes.values().filter(|node| node.is_healthy);
+        let held = healthy.map(|node| node.oldest_block).min();
+        if let Some((archived, held)) = archive.oldest_block.zip(held)
+            && archived > held.max(status.origin.first_block())
+        {
+            line(
+                &mut text,
+                &format!("Archived history: from block {archived}; older blocks are being copied"),
+            );
+        }
     }
     if let Some(next) = status.forks.and_then(|forks| forks.next) {
         line(&mut text, &format!("Next fork: {next}"));

@@ -136,6 +136,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "quorum_loss",
         "system/registry_failures",
         "system/restoring/bad_disks",
+        "system/restoring/packs",
         "system/rolling_upgrade",
         "system/store_in_etcd",
     ];

@@ -145,6 +145,9 @@ pub struct ArchiveProgress {
     /// Set while archived blocks cannot be restored: the first of them, or 0 for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_from: Option<Height>,
+    /// Lowest height from which on the archive holds every block up to `archived`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_block: Option<Height>,
     /// The last scrub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<VerifiedBlock>,
@@ -220,6 +223,10 @@ pub struct DisownRequest {
 pub struct ArchiveStatus {
     /// The newest block that can be restored; null until the archiver reports one.
     pub height: Option<Height>,
+    /// Lowest height from which on a restore brings back every block. A new archive fills in older ones after its first base snapshot.
+    /// Absent if the archiver's release is before 0.6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_block: Option<Height>,
     /// Time since the archive was last known to hold every block.
     pub lag_seconds: u64,
     /// The last scrub; absent before the first, and after a loss.

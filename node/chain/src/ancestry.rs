@@ -135,7 +135,7 @@ impl Ancestry {
             .map(&placed, |(height, given)| {
                 let in_full =
                     self.certificates == Certificates::Verified || height.0 % stride == sampled;
-                let block = self.decode(&given.block)?;
+                let block = decode(&self.spec, &given.block, self.with_senders)?;
                 let hash = block.hash();
                 Ok::<_, RepairFault>((
                     hash,
@@ -154,24 +154,6 @@ impl Ancestry {
             verified.push(one);
         }
         Ok((verified, (height, hash)))
-    }
-
-    fn decode(&self, bytes: &[u8]) -> Result<Block, BlockError> {
-        let decode = |raw: &[u8]| {
-            if !self.with_senders {
-                let tx = Transaction::from_stored(raw, Address::ZERO)?;
-                // The receipt of a creation holds an address that follows from the sender.
-                if !tx.is_create() {
-                    return Ok(tx);
-                }
-            }
-            Transaction::decode(raw, self.spec.chain.id)
-        };
-        let at = |(index, raw): (usize, &&[u8])| {
-            let tx = decode(raw).map(Tx::new);
-            tx.map_err(|source| BlockError::Transaction { index, source })
-        };
-        Block::decode_with(bytes, |raws| raws.iter().enumerate().map(at).collect())
     }
 
     /// Checks everything about a block but its link to the one above.
@@ -233,4 +215,27 @@ impl Ancestry {
             BlockProof::Record(_) => Err(RepairFault::OtherProof),
         }
     }
+}
+
+/// Decodes a final block. Without `with_senders`, only the senders that its receipts depend on are recovered.
+pub(super) fn decode(
+    spec: &ChainSpec,
+    bytes: &[u8],
+    with_senders: bool,
+) -> Result<Block, BlockError> {
+    let decode = |raw: &[u8]| {
+        if !with_senders {
+            let tx = Transaction::from_stored(raw, Address::ZERO)?;
+            // The receipt of a creation holds an address that follows from the sender.
+            if !tx.is_create() {
+                return Ok(tx);
+            }
+        }
+        Transaction::decode(raw, spec.chain.id)
+    };
+    let at = |(index, raw): (usize, &&[u8])| {
+        let tx = decode(raw).map(Tx::new);
+        tx.map_err(|source| BlockError::Transaction { index, source })
+    };
+    Block::decode_with(bytes, |raws| raws.iter().enumerate().map(at).collect())
 }

@@ -40,6 +40,9 @@ pub enum FollowFault {
     /// The header commits to other transactions or requests.
     #[error("the body of block {0} does not match its header")]
     OtherBody(Height),
+    /// The header commits to other receipts.
+    #[error("the receipts of block {0} do not match its header")]
+    OtherReceipts(Height),
     /// The proof is of another block.
     #[error("the proof of block {0} is for another block")]
     OtherProof(Height),

@@ -9,7 +9,10 @@ use axolotl_common::{
 use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction, Unlimited};
 use serde::{Deserialize, Serialize};
 
-use crate::{Chain, FollowFault, RawBlock, Rejection, StorageError, Timelines, follow::Follower};
+use crate::{
+    Chain, FollowFault, RawBlock, Rejection, StorageError, Timelines, ancestry, follow::Follower,
+    write::receipts_of,
+};
 
 /// The end of a copy of the chain. Archives store it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +95,23 @@ impl History {
                 .map(|(index, tx)| tx.map_err(|source| BlockError::Transaction { index, source }));
             placed.collect()
         })?;
+        self.0.follow_decoded(raw, block).map(drop)
+    }
+
+    /// As [`Self::follow`], and verifies the block's receipts.
+    ///
+    /// # Errors
+    /// As [`Self::follow`], and when the receipts are not those of the block.
+    pub fn follow_with_receipts(
+        &mut self,
+        raw: &RawBlock,
+        receipts: &[u8],
+    ) -> Result<(), FollowFault> {
+        let block = ancestry::decode(self.0.spec(), &raw.block, false)?;
+        let is_empty = block.transactions.is_empty() && receipts.is_empty();
+        if !is_empty && receipts_of(&block, Some(&receipts.to_vec().into())).is_err() {
+            return Err(FollowFault::OtherReceipts(Height(block.header.number)));
+        }
         self.0.follow_decoded(raw, block).map(drop)
     }
 

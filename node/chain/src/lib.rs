@@ -105,7 +105,7 @@ pub use copy::{CopyFault, EpochWalk, StateCopy, UnfinishedCopy};
 pub use cpu_budget::CpuBudget;
 pub use dump::{DumpContents, DumpError, DumpProgress};
 pub use error::{FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, Unusable};
-pub use feed::{BlockFeed, Frame};
+pub use feed::{BlockFeed, BlockResults, Frame};
 pub use follow::{EpochSurvey, FollowFault};
 pub use history::{History, Holdings, Position, ReplayError};
 pub use lineage::{Lineage, TrustedBlock};
@@ -118,8 +118,8 @@ pub use repair::Replacement;
 pub use scrub::{Scrub, Scrubbed};
 pub use serve::{MAX_FAILURE_BLOCKS, Requester, ServedBlock, SnapshotAnswer, SnapshotRequest};
 pub use snapshot_file::{
-    ExportProgress, SnapshotContents, SnapshotFileError, read_snapshot_blocks, verify_epochs,
-    verify_history, verify_snapshot,
+    ExportProgress, SnapshotContents, SnapshotFileError, older_blocks_in, read_snapshot_blocks,
+    verify_epochs, verify_history, verify_snapshot, verify_state,
 };
 pub use succession::EpochChange;
 pub use timelines::{Timeline, Timelines};

@@ -21,7 +21,7 @@ mod recorder;
 mod tests;
 
 use std::{
-    io::{self, Read, Write},
+    io::{self, Read, Seek, Write},
     sync::Arc,
 };
 
@@ -357,6 +357,26 @@ pub fn verify_history(
 ) -> Result<(SnapshotContents, History), SnapshotFileError> {
     let (contents, proven) = prove(spec, file)?;
     Ok((contents, History(proven.follower)))
+}
+
+/// As [`verify_history`], without reading the older blocks.
+///
+/// # Errors
+/// As [`verify_snapshot`].
+pub fn verify_state(
+    spec: &Arc<ChainSpec>,
+    file: &mut dyn Read,
+) -> Result<History, SnapshotFileError> {
+    let source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let mut proven = Proven::new(spec);
+    let check = EpochCheck::new(spec.clone(), &mut proven);
+    copy(&mut StateOnly(source), check, &mut |_| {})?;
+    Ok(History(proven.follower))
+}
+
+/// Returns how many older blocks a file has according to its last record; `None` if that is missing or damaged.
+pub fn older_blocks_in(file: impl Read + Seek) -> Option<u64> {
+    Some(format::read_end(file)?.older_blocks)
 }
 
 /// Hands the blocks of a file to `take`, in runs from the newest down, until that returns `false`. Nothing is verified but checksums.

@@ -1,4 +1,4 @@
-//! `GET /blocks?from=N`: streams the frames of a [`BlockFeed`] to the registry, for a continuous backup.
+//! `GET /blocks?from=N[&receipts=true]`: streams the frames of a [`BlockFeed`] to the registry, for a continuous backup.
 //!
 //! A frame is sent even without a new block, so the reader can tell an idle chain from a dead node.
 
@@ -31,6 +31,8 @@ const STREAM_TTL: Duration = Duration::from_secs(600);
 #[derive(Debug, Deserialize)]
 pub(super) struct BlocksQuery {
     from: u64,
+    #[serde(default)]
+    receipts: bool,
 }
 
 /// Answers one request.
@@ -42,7 +44,7 @@ pub(super) async fn stream(
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
     let export = move |chain: &Chain, ticket: &SnapshotTicket, outlet: &Outlet| {
-        let feed = BlockFeed::new(chain.clone(), Height(query.from));
+        let feed = BlockFeed::new(chain.clone(), Height(query.from)).with_results(query.receipts);
         follow(feed, DutyCycle::new(ticket.cpu_percent), outlet)
     };
     let places = &rpc.exports.block_streams;

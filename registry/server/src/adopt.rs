@@ -40,7 +40,7 @@ use axolotl_storage::{
 };
 use serde::de::DeserializeOwned;
 
-pub use self::carry_over::carry_over;
+pub use self::carry_over::{accept_loss, carry_over};
 
 /// Returns the file with the appointment of the authority key, where the genesis names another one.
 pub fn appointment_path(data_dir: &Path) -> PathBuf {

@@ -79,6 +79,8 @@ enum Export {
     Chain,
     /// Blocks from this height on.
     Blocks(u64),
+    /// The same, with receipts and revert reasons.
+    History(u64),
 }
 
 impl Export {
@@ -86,6 +88,7 @@ impl Export {
         match self {
             Self::State | Self::Chain => SNAPSHOT_PATH.to_owned(),
             Self::Blocks(from) => format!("{BLOCKS_PATH}?from={from}"),
+            Self::History(from) => format!("{BLOCKS_PATH}?from={from}&receipts=true"),
         }
     }
 
@@ -93,7 +96,7 @@ impl Export {
     fn feature(self) -> &'static str {
         match self {
             Self::State | Self::Chain => "online backups",
-            Self::Blocks(_) => "continuous backup",
+            Self::Blocks(_) | Self::History(_) => "continuous backup",
         }
     }
 }
@@ -250,6 +253,9 @@ pub(super) async fn snapshot(
 pub(super) struct BlocksQuery {
     /// Height of the first block; above the head, the stream starts at the head.
     from: u64,
+    /// Whether receipts and revert reasons follow each frame. Nodes before 0.6 send none.
+    #[serde(default)]
+    receipts: bool,
     /// Share of one core that the node may spend until it reaches its head; 20 by default.
     #[param(minimum = 1, maximum = 100, nullable = false)]
     cpu_percent: Option<u8>,
@@ -280,7 +286,11 @@ pub(super) async fn blocks(
     let Query(query) = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    relay(api, call, id, Export::Blocks(query.from), query.cpu_percent).await
+    let export = match query.receipts {
+        true => Export::History(query.from),
+        false => Export::Blocks(query.from),
+    };
+    relay(api, call, id, export, query.cpu_percent).await
 }
 
 /// Asks a node for an export, and passes on each chunk as it arrives.

@@ -163,6 +163,16 @@ class Chain:
             finally:
                 bench.kill()
 
+    @contextmanager
+    def archiver(self, archive: Path, password: Path) -> Iterator[None]:
+        """Follows the chain in the background, without a limit on its CPU."""
+        command = [str(word) for word in (self.program, "backup", archive, "--follow", "--password-file", password, "--cpu-percent", 100)]
+        with subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as archiver:
+            try:
+                yield
+            finally:
+                archiver.terminate()
+
     def sign(self, transactions: list[dict[str, str]], sender: str = SENDER) -> list[str]:
         common = {"from": sender, "maxFeePerGas": hex(10**12), "maxPriorityFeePerGas": "0x1"}
         filled = [common | fields | {"nonce": hex(nonce)} for nonce, fields in enumerate(transactions, self.nonces.setdefault(sender, 0))]

@@ -1,21 +1,24 @@
-"""Chains with a history, which `axolotl bench fill` makes once for the cache, and what a successor pays to fetch that history."""
+"""Chains with a history, which `axolotl bench fill` makes once for the cache, and what it costs to fetch, archive and restore it."""
 
+import filecmp
 import hashlib
 import os
+import resource
 import shutil
 import signal
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .chain import Chain, cpu_seconds, status, voters
-from .client import require, until
+from .chain import TRANSFER, Chain, cpu_seconds, height, status, transact, voters
+from .client import MeasurementError, require, until
 from .large_state import NODES, copy
 
 BEGINS, ENDS = "backfilling older blocks", "backfill of older blocks complete"
 BACKFILL_TIMEOUT_S = 1800
-# A block of the default template holds 971 transfers.
-FULL_BLOCK = 971
+# The gas target of a block, in transfers. With more, the base fee would rise without end.
+FULL_BLOCK = 485
 EPOCHS = 10
 
 
@@ -43,9 +46,14 @@ def adopt_filled(chain: Chain, *arguments: object) -> None:
     os.sync()
 
 
-def start_old(chain: Chain, blocks: int, transactions: int) -> None:
+def start_old(chain: Chain, blocks: int, transactions: int, **settings: str) -> None:
     adopt_filled(chain, "--blocks", blocks, "--transactions", transactions, "--accounts", 1000, "--epochs", min(EPOCHS, blocks // 2))
-    chain.start(settings={"NODE_ENV": "SYNC=snapshot,ADDRESS_INDEX=false"})
+    chain.start(settings={"NODE_ENV": "SYNC=snapshot,ADDRESS_INDEX=false"} | settings)
+
+
+def is_baseline(chain: Chain) -> bool:
+    """An earlier release would need many minutes for the long chain."""
+    return not filecmp.cmp(chain.program, chain.options.driver)
 
 
 class Successor:
@@ -83,11 +91,14 @@ def measure(chain: Chain, name: str, blocks: int, transactions: int) -> Iterator
 
 
 def backfill(chain: Chain) -> Iterator[tuple[str, float]]:
-    """a successor fetches 20,000 and 200,000 empty blocks and 500 full ones; then finality at 200 transfers/s beside a backfill"""
+    """a successor fetches empty and full blocks, and 20,000 and 200,000 of two transactions; then finality at 200 transfers/s beside a backfill"""
     short, long = (max(100, chain.scaled(blocks)) for blocks in (20_000, 200_000))
-    yield from measure(chain, "Short chain", short, 0)
-    yield from measure(chain, "Long chain", long, 0)
+    yield from measure(chain, "Empty blocks", short, 0)
     yield from measure(chain, "Full blocks", max(20, chain.scaled(500)), FULL_BLOCK)
+    yield from measure(chain, "Short chain", short, 2)
+    if is_baseline(chain):
+        return
+    yield from measure(chain, "Long chain", long, 2)
 
     def p99() -> float:
         return float(chain.bench(max(1, 15 * chain.scale), "--rate", 200)["final_ms"]["p99"])
@@ -99,3 +110,61 @@ def backfill(chain: Chain) -> Iterator[tuple[str, float]]:
     require(chain.scale < 1 or not node.has_logged(ENDS), "the backfill ended before the load")
     yield "200 transfers/s, finality p99, ms", alone
     yield "The same beside a backfill, ms", beside
+
+
+def commands_cpu() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def megabytes(directory: Path) -> float:
+    return sum(path.stat().st_size for path in directory.rglob("*.age")) / 1e6
+
+
+def answers() -> bool:
+    try:
+        return height() > 0
+    except (OSError, MeasurementError):
+        return False
+
+
+def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[str, float]]:
+    def base() -> float:
+        before = commands_cpu() + cpu_seconds(voters())
+        chain.run("backup", archive, "--password-file", password, "--cpu-percent", 100, "--max-rate", "1g")
+        return commands_cpu() + cpu_seconds(voters()) - before
+
+    archive, password = chain.directory / f"archive-{blocks}", chain.directory / "password"
+    password.write_text("the password of a benchmark\n")
+    start_old(chain, blocks, 2, BACKUP_PASSWORD_FILE=str(password))
+    # `backup` adds to a directory only if that holds an archive already.
+    with chain.archiver(archive, password):
+        until("a first base", lambda: (status().get("archive") or {}).get("height"), 0.1, BACKFILL_TIMEOUT_S)
+    base()
+    before = megabytes(archive)
+    yield f"{name}, CPU of a further base, s", base()
+    yield f"{name}, a further base, MB", megabytes(archive) - before
+    yield f"{name}, the archive with three bases, MB", megabytes(archive)
+    chain.destroy()
+
+    with ThreadPoolExecutor() as pool:
+        began, cpu = time.monotonic(), commands_cpu()
+        restore = pool.submit(chain.run, "restore", archive, "--password-file", password, "--old-site-is-off", "--accept-data-loss")
+        until("the gateway", lambda: restore.done() or answers(), 0.05, BACKFILL_TIMEOUT_S)
+        chain.nonces.clear()
+        transact(chain.sign([TRANSFER])[0])
+        yield f"{name}, restore until the first receipt, s", time.monotonic() - began
+        restore.result()
+    yield f"{name}, until all history is back, s", time.monotonic() - began
+    yield f"{name}, CPU until then, s", commands_cpu() - cpu + cpu_seconds(chain.pids())
+    require(all(node["oldest_block"] <= 1 for node in status()["nodes"].values()), "a node lacks old blocks")
+    chain.destroy()
+    shutil.rmtree(archive)
+
+
+def restore(chain: Chain) -> Iterator[tuple[str, float]]:
+    """a base and a restore of 20,000 and 200,000 blocks of two transactions; a baseline runs only the shorter chain"""
+    short, long = (max(100, chain.scaled(blocks)) for blocks in (20_000, 200_000))
+    yield from archive_and_restore(chain, "Short chain", short)
+    if not is_baseline(chain):
+        yield from archive_and_restore(chain, "Long chain", long)

@@ -45,7 +45,7 @@ from .client import (
 from .delay import peer_round_trip
 from .large_state import account, start_large
 from .migration import migration
-from .old_chains import adopt_filled, backfill
+from .old_chains import adopt_filled, backfill, restore
 
 Figures = Iterator[tuple[str, float]]
 
@@ -528,6 +528,6 @@ def upgrade(chain: Chain) -> Figures:
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, reads, transfers, rest, failover, disk, origin, finality, contracts, validators, recovery, hang, state,
-                 backfill, grown, overload, distant, backup, upgrade, migration)
+                 backfill, grown, overload, distant, backup, restore, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

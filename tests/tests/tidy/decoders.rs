@@ -47,6 +47,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "read only after age authenticated it",
     ),
     (
+        "tools/archive/src/pack.rs",
+        "read only after age authenticated it",
+    ),
+    (
         "tools/archive/src/credentials/file.rs",
         "the operator's own file, of at most 64 KiB",
     ),

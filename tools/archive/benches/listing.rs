@@ -12,9 +12,9 @@ use std::{
     time::Instant,
 };
 
-use axolotl_archive::{Archive, Credentials, Segment, Store};
+use axolotl_archive::{Archive, Credentials, Segment, Store, retain};
 use axolotl_chain::Timelines;
-use axolotl_common::{Hash, Height, Origin};
+use axolotl_common::{Hash, Height};
 
 const SEGMENTS: u64 = 3_000_000;
 const PAGE: u64 = 1_000;
@@ -102,9 +102,7 @@ async fn main() {
     let archive = Archive::open(store(&url), "password").unwrap();
     print_peak("unlocking the key");
     let started = Instant::now();
-    archive
-        .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
-        .unwrap();
+    retain(&archive, &Timelines::default(), NonZeroUsize::MIN).unwrap();
     print_peak(&format!(
         "retention over {} segments, {:.1?}",
         LISTED.load(Relaxed),

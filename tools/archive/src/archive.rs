@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Read, Write},
-    num::NonZeroUsize,
     path::Path,
     sync::{
         Arc, Mutex, MutexGuard,
@@ -16,12 +15,12 @@ use axolotl_chain::{
     Holdings, Position, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError, Timeline,
     Timelines, verify_history,
 };
-use axolotl_common::{BlockProof, Hash, Height, Origin, crypto::random_bytes};
+use axolotl_common::{BlockProof, Hash, Height, crypto::random_bytes};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
-    ArchiveError, Base, Catalog, Expired, Route, Segment, Store, TimelineId,
-    catalog::{BASES, BLOCKS},
+    ArchiveError, Base, Catalog, Pack, Route, Segment, Store, TimelineId,
+    catalog::{BASES, BLOCKS, PACKS},
     compare,
     key::{KEY, Key, check_new_password, is_damaged_copy},
     store::{Download, relay},
@@ -35,7 +34,7 @@ const MAX_KEY_BYTES: u64 = 4 << 10;
 const KEPT_REGISTRIES: usize = 3;
 /// Most names that are held at a time where their number grows with the chain.
 const BATCH: usize = 10_000;
-/// An unfinished base that nobody has written to for this long is removed.
+/// An unfinished upload that nobody has written to for this long is removed.
 const ABANDONED: Duration = Duration::from_secs(3_600);
 
 /// A timeline of an archive.
@@ -67,9 +66,13 @@ pub struct Archive {
 fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
     let mut download = match store.download(KEY) {
         Err(missing @ ArchiveError::Missing { .. }) => {
-            // Unlike a read, a listing tells a missing bucket from a missing object on every server.
-            let is_empty =
-                store.list(BLOCKS, None).next().transpose()?.is_none() && !store.has(GENESIS)?;
+            // Unlike a read, a listing tells a missing bucket from a missing object on every server. Segments and packs do not
+            // count: an archiver writes a few more before it notices that its place was emptied.
+            let names: Vec<String> = store.list(BASES, None).collect::<Result<_, _>>()?;
+            let is_empty = !names
+                .iter()
+                .any(|name| Base::id_of_manifest(name).is_some())
+                && !store.has(GENESIS)?;
             return Err(if is_empty {
                 ArchiveError::NoArchive
             } else {
@@ -85,6 +88,12 @@ fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
             .failure
             .unwrap_or_else(|| ArchiveError::storage(error))
     })
+}
+
+/// Returns the number of the newest archive that the playbooks' rotations have started below this one.
+fn last_rotation(store: &Store) -> Option<u32> {
+    let exists = |number: &u32| matches!(store.has(&format!("rotation-{number}/{KEY}")), Ok(true));
+    (1..).take_while(exists).last()
 }
 
 impl Archive {
@@ -106,8 +115,12 @@ impl Archive {
     /// Opens an archive that exists.
     pub fn open(store: Store, password: &str) -> Result<Self, ArchiveError> {
         let locked_key = locked_key(&store)?;
+        let key = Key::unlock(&locked_key, password).map_err(|error| match error {
+            ArchiveError::Password => last_rotation(&store).map_or(error, ArchiveError::Rotated),
+            error => error,
+        })?;
         Ok(Self {
-            key: Key::unlock(&locked_key, password)?,
+            key,
             store,
             locked_key,
             damaged_bases: Mutex::default(),
@@ -216,7 +229,7 @@ impl Archive {
         Ok(filled)
     }
 
-    fn write_all(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
+    pub(crate) fn write_all(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
         self.write(name, |object| object.write_all(bytes))?
             .map_err(ArchiveError::storage)
     }
@@ -242,11 +255,16 @@ impl Archive {
         })
     }
 
-    fn read_all(&self, download: Download<'_>) -> Result<Vec<u8>, ArchiveError> {
+    pub(crate) fn read_all(&self, download: Download<'_>) -> Result<Vec<u8>, ArchiveError> {
         let mut bytes = Vec::new();
         self.read(download, |object| object.read_to_end(&mut bytes))?
             .map_err(ArchiveError::storage)?;
         Ok(bytes)
+    }
+
+    /// Removes what killed uploads have left in a directory.
+    pub(crate) fn remove_unfinished(&self, directory: &str) {
+        self.store.remove_unfinished(directory, ABANDONED);
     }
 
     /// Whether it has the genesis document.
@@ -323,7 +341,7 @@ impl Archive {
         spec: &Arc<ChainSpec>,
         snapshot: &mut dyn Read,
     ) -> Result<Result<(Base, SnapshotContents), SnapshotFileError>, ArchiveError> {
-        self.store.remove_unfinished(BASES, ABANDONED);
+        self.remove_unfinished(BASES);
         let taken = since_1970().as_secs();
         let id = format!("{taken}-{:08x}", u32::from_le_bytes(random_bytes()));
         let name = format!("{BASES}/{id}{}", Base::SNAPSHOT);
@@ -356,6 +374,12 @@ impl Archive {
         if let Some(error) = known_fork.or_else(|| compare(self, &base.holdings.position).err()) {
             let _ = self.store.delete(vec![name]);
             return Err(error);
+        }
+        // A manifest in a place that was emptied during the upload would keep a new archive out.
+        if !self.store.has(KEY)? {
+            return Err(ArchiveError::Missing {
+                name: KEY.to_owned(),
+            });
         }
         self.put_manifest(&base)?;
         Ok(Ok((base, contents)))
@@ -461,6 +485,25 @@ impl Archive {
         names.filter_map(|name| name.map(|name| Segment::parse(&name)).transpose())
     }
 
+    /// Streams the packs with blocks of a chain that end at `from` or above, the lowest first.
+    pub fn packs<'a>(
+        &'a self,
+        line: &'a Timelines,
+        from: Height,
+    ) -> impl Iterator<Item = Result<Pack, ArchiveError>> + 'a {
+        let timelines = [&Timeline::ORIGINAL].into_iter().chain(&line.0);
+        let names = timelines.flat_map(move |timeline| {
+            let timeline = TimelineId::from(*timeline);
+            self.store.list(
+                &format!("{PACKS}/{timeline}"),
+                Some(&Pack::stem(timeline, from)),
+            )
+        });
+        let parse =
+            move |name: String| Pack::parse(&name).filter(|pack| !pack.blocks_on(line).is_empty());
+        names.filter_map(move |name| name.map(parse).transpose())
+    }
+
     /// Visits a timeline's segments that end at `from` or above, in batches, while `visit` returns true.
     pub(crate) fn batches(
         &self,
@@ -484,14 +527,22 @@ impl Archive {
     pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
         let mut catalog = self.bases(lost)?;
         catalog.segments = self.segments(None).collect::<Result<_, _>>()?;
+        for name in self.store.list(PACKS, None) {
+            catalog.packs.extend(Pack::parse(&name?));
+        }
         Ok(catalog)
     }
 
-    /// Lists the archive with its segments [merged](Catalog::merge).
-    pub(crate) fn outline(&self) -> Result<Catalog, ArchiveError> {
+    /// Lists the archive with its segments and packs [merged](Catalog::merge).
+    pub fn outline(&self) -> Result<Catalog, ArchiveError> {
         let mut catalog = self.bases(&mut Vec::new())?;
         for segment in self.segments(None) {
             catalog.merge(segment?);
+        }
+        for name in self.store.list(PACKS, None) {
+            Pack::parse(&name?)
+                .into_iter()
+                .for_each(|pack| catalog.merge_pack(pack));
         }
         Ok(catalog)
     }
@@ -610,86 +661,6 @@ impl Archive {
             }
         }
         Ok(base.map(|base| base.holdings.position.clone()))
-    }
-
-    /// Reads a base, and the segments that lead from it to a block of its timeline.
-    fn read_through(
-        &self,
-        base: &Base,
-        line: &Timelines,
-        target: Height,
-    ) -> Result<(), ArchiveError> {
-        self.read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
-            .map_err(ArchiveError::storage)?;
-        let mut end = base.height();
-        self.batches(base.timeline(), end, |segments| {
-            let batch = Catalog {
-                bases: Vec::new(),
-                segments,
-            };
-            let legs = batch.legs(line, end, target);
-            for download in self
-                .store
-                .downloads(legs.iter().map(|(segment, _)| segment.name()))
-            {
-                self.read_segment(download?)?;
-            }
-            end = legs.last().map_or(end, |(_, last)| *last);
-            Ok(end < target)
-        })?;
-        match end < target {
-            true => Err(ArchiveError::Missing {
-                name: format!("the segment with block {}", end.next()),
-            }),
-            false => Ok(()),
-        }
-    }
-
-    /// Deletes what has [expired](Expired::of). Its memory does not grow with the number of segments.
-    pub fn retain(
-        &self,
-        line: &Timelines,
-        keep: NonZeroUsize,
-        origin: Origin,
-    ) -> Result<(), ArchiveError> {
-        self.store.remove_unfinished(BASES, ABANDONED);
-        let mut catalog = self.outline()?;
-        let expired = Expired::of(&catalog, line, keep, origin);
-        // What is about to be the only copy of some blocks is read once more.
-        catalog.bases.retain(|base| !expired.bases.contains(base));
-        let own = catalog
-            .bases_of(line)
-            .into_iter()
-            .filter(|base| base.timeline() == line.current().into());
-        let own: Vec<&Base> = own.collect();
-        for (index, base) in own.iter().enumerate() {
-            let next = own
-                .get(index + 1)
-                .map_or(Catalog::LATEST, |next| next.height());
-            let replaced = expired
-                .bases
-                .iter()
-                .map(Base::height)
-                .filter(|height| *height <= next && (index == 0 || *height > base.height()))
-                .max();
-            if let Some(height) = replaced {
-                self.read_through(base, line, catalog.route_from(base, line, height).end())?;
-            }
-        }
-        // In this order, an interruption leaves no base that lacks a part.
-        self.store
-            .delete(expired.bases.iter().map(Base::manifest_name).collect())?;
-        self.store
-            .delete(expired.bases.iter().map(Base::name).collect())?;
-        let Some(highest) = expired.segments.iter().max_by_key(|run| run.last) else {
-            return Ok(());
-        };
-        self.batches(highest.timeline, Height(0), |mut batch| {
-            batch.retain(|segment| segment.last <= highest.last);
-            self.store
-                .delete(batch.iter().map(Segment::name).collect())?;
-            Ok(batch.len() == BATCH)
-        })
     }
 }
 

@@ -3,11 +3,12 @@
 use std::{cmp::Reverse, collections::BTreeMap, fmt, ops::RangeInclusive};
 
 use axolotl_chain::{Holdings, Timeline, Timelines};
-use axolotl_common::{Epoch, Hash, Height};
+use axolotl_common::{BlockRanges, Epoch, Hash, Height};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const BASES: &str = "bases";
 pub(crate) const BLOCKS: &str = "blocks";
+pub(crate) const PACKS: &str = "packs";
 /// Heights whose segments share a directory.
 const GROUP_BLOCKS: u64 = 10_000;
 /// The first directory whose number outgrows its 8 digits. From here on, a letter and more digits keep the names in order.
@@ -87,10 +88,28 @@ impl Segment {
         )
     }
 
+    /// Returns its heights.
+    pub fn blocks(&self) -> BlockRanges {
+        BlockRanges::of(self.first, self.last)
+    }
+
+    /// Returns its last block that belongs to a chain, if its first one does.
+    fn end_on(&self, line: &Timelines) -> Option<Height> {
+        // Blocks above the start of a later timeline were abandoned.
+        let branches = line.0.iter().filter(|later| later.first > self.first);
+        let ends = branches.map(|later| Height(later.first.0 - 1));
+        (self.timeline == line.at(self.first).into()).then(|| ends.fold(self.last, Height::min))
+    }
+
     pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::named(name).filter(|segment| segment.name() == name)
+    }
+
+    /// Reads the name of a segment or pack, without checking its form.
+    fn named(name: &str) -> Option<Self> {
         let mut parts = name.strip_suffix(".age")?.split('/');
         let timeline = TimelineId::parse(parts.nth(1)?)?;
-        let mut fields = parts.nth(1)?.split('-');
+        let mut fields = parts.next_back()?.split('-');
         let mut height = || {
             fields
                 .next()
@@ -106,7 +125,43 @@ impl Segment {
             last,
             hash: fields.next()?.parse().ok()?,
         };
-        (first <= last && segment.name() == name).then_some(segment)
+        (first <= last).then_some(segment)
+    }
+}
+
+/// Consecutive blocks of one timeline with their receipts and revert reasons. Packs never expire, and may overlap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pack(pub Segment);
+
+impl Pack {
+    /// Returns the name of its object.
+    pub fn name(&self) -> String {
+        let Segment {
+            timeline,
+            first,
+            last,
+            hash,
+        } = self.0;
+        format!("{}-{:016}-{hash}.age", Self::stem(timeline, last), first.0)
+    }
+
+    /// Returns the start of the names of the packs that end at a height. Names sort by that height.
+    pub(crate) fn stem(timeline: TimelineId, last: Height) -> String {
+        format!("{PACKS}/{timeline}/{:016}", last.0)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Segment::named(name)
+            .map(Self)
+            .filter(|pack| pack.name() == name)
+    }
+
+    /// Returns its blocks that belong to a chain.
+    pub fn blocks_on(&self, line: &Timelines) -> BlockRanges {
+        let last = self.0.end_on(line);
+        last.map_or_else(BlockRanges::default, |last| {
+            BlockRanges::of(self.0.first, last)
+        })
     }
 }
 
@@ -150,6 +205,11 @@ impl Base {
         self.holdings.position.height
     }
 
+    /// Returns the heights of its blocks.
+    pub fn blocks(&self) -> BlockRanges {
+        BlockRanges::of(self.holdings.oldest_block, self.height())
+    }
+
     /// Returns its timeline.
     pub fn timeline(&self) -> TimelineId {
         self.holdings.position.timelines.current().into()
@@ -189,6 +249,8 @@ pub struct Catalog {
     pub bases: Vec<Base>,
     /// Its segments.
     pub segments: Vec<Segment>,
+    /// Its packs.
+    pub packs: Vec<Pack>,
 }
 
 impl Catalog {
@@ -230,18 +292,12 @@ impl Catalog {
         mut end: Height,
         target: Height,
     ) -> Vec<(Segment, Height)> {
-        let is_usable = |segment: &&Segment| {
-            segment.last > end && segment.timeline == line.at(segment.first).into()
-        };
-        let mut segments: Vec<&Segment> = self.segments.iter().filter(is_usable).collect();
+        let is_later = |segment: &&Segment| segment.last > end;
+        let mut segments: Vec<&Segment> = self.segments.iter().filter(is_later).collect();
         segments.sort_by_key(|segment| (segment.first, Reverse(segment.last)));
         let mut legs = Vec::new();
         for segment in segments {
-            // Blocks above the start of a later timeline were abandoned.
-            let branches = line.0.iter().filter(|later| later.first > segment.first);
-            let last = branches
-                .map(|later| Height(later.first.0 - 1))
-                .fold(segment.last.min(target), Height::min);
+            let last = segment.end_on(line).map_or(end, |last| last.min(target));
             if segment.first <= end.next() && last > end {
                 legs.push((*segment, last));
                 end = last;
@@ -258,14 +314,45 @@ impl Catalog {
         }
     }
 
-    /// Returns the route that comes nearest to `target`; of several, the one with most history, and then the shortest.
+    /// Returns the route that comes nearest to `target`; of several, the shortest.
     pub fn route(&self, line: &Timelines, target: Height) -> Option<Route> {
         let bases = self
             .bases_of(line)
             .into_iter()
             .filter(|base| base.height() <= target);
         let routes = bases.map(|base| self.route_from(base, line, target));
-        routes.max_by_key(|route| (route.end(), Reverse(route.base.holdings.oldest_block)))
+        routes.max_by_key(Route::end)
+    }
+
+    /// Returns the blocks of a chain that are in packs.
+    pub fn packed(&self, line: &Timelines) -> BlockRanges {
+        let ranges = self
+            .packs
+            .iter()
+            .filter_map(|Pack(pack)| Some([pack.first, pack.end_on(line)?]));
+        Vec::from_iter(ranges).into()
+    }
+
+    /// Returns each base of a chain, the lowest first, with the segments that lead from it towards the next.
+    pub fn stages(&self, line: &Timelines) -> Vec<Route> {
+        let bases = self.bases_of(line);
+        let ends = bases.iter().skip(1).map(|base| base.height());
+        let stages = bases.iter().zip(ends.chain([Self::LATEST]));
+        stages
+            .map(|(base, end)| self.route_from(base, line, end))
+            .collect()
+    }
+
+    /// Returns the blocks of a chain that can come back with their receipts: from packs, from bases, or by executing segments.
+    pub fn history(&self, line: &Timelines) -> BlockRanges {
+        let reach = |route: Route| [route.base.holdings.oldest_block, route.end()];
+        let reached = Vec::from_iter(self.stages(line).into_iter().map(reach));
+        self.packed(line).with(&reached.into())
+    }
+
+    /// Returns the lowest block that comes back with block `end` of a chain. Nothing below a gap does: a block is proven by the next.
+    pub fn oldest_block(&self, line: &Timelines, end: Height) -> Option<Height> {
+        Some(Height(*self.history(line).around(end)?.start()))
     }
 
     /// Returns the heights of a chain that can be restored.
@@ -344,12 +431,24 @@ impl Catalog {
         self.segments.push(Segment { first, ..segment });
     }
 
+    /// Adds a pack, joined to the previous one if it continues that. The result names no objects, but has the same blocks.
+    pub fn merge_pack(&mut self, Pack(pack): Pack) {
+        let is_continued = |Pack(run): &mut Pack| {
+            run.timeline == pack.timeline && pack.first <= run.last.next() && run.last <= pack.last
+        };
+        let run = self.packs.pop_if(is_continued);
+        let first = run.map_or(pack.first, |Pack(run)| run.first.min(pack.first));
+        self.packs.push(Pack(Segment { first, ..pack }));
+    }
+
     /// Forgets an object; returns whether it was known.
     pub fn remove(&mut self, name: &str) -> bool {
-        let (count, segment) = (self.bases.len() + self.segments.len(), Segment::parse(name));
+        let count = |of: &Self| of.bases.len() + of.segments.len() + of.packs.len();
+        let (before, segment, pack) = (count(self), Segment::parse(name), Pack::parse(name));
         self.bases.retain(|base| base.name() != name);
         self.segments.retain(|other| Some(*other) != segment);
-        self.bases.len() + self.segments.len() < count
+        self.packs.retain(|other| Some(*other) != pack);
+        count(self) < before
     }
 }
 

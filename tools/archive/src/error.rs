@@ -42,13 +42,18 @@ pub enum ArchiveError {
     /// The password does not open the key.
     #[error("the password is wrong; use the one with which this archive was started")]
     Password,
+    /// The password does not open the key, and a rotation has started a later archive.
+    #[error(
+        "the password is wrong; a rotation has started a newer archive with its own password, in rotation-{0} below this one"
+    )]
+    Rotated(u32),
     /// The password does not open the key, probably because of how its file was saved.
     #[error("the password is wrong: the first line of its file {fault}")]
     MisreadPassword {
         /// What is odd about that line.
         fault: &'static str,
     },
-    /// The password for a new archive is a line that anyone could guess.
+    /// The password for a new backup is a line that anyone could guess.
     #[error(
         "the password is the first line of its file, and that line is {form}; put the secret itself on the first line"
     )]
@@ -97,7 +102,7 @@ pub enum ArchiveError {
     /// The directory's disk takes no more.
     #[error(
         "the disk is nearly full: {:.1} MB are left, and a backup leaves {:.1} MB free. Add space, or lower BACKUP_KEEP (--keep) and \
-         restart; do not delete files of the archive",
+         restart; at 1, only space helps. Do not delete files of the archive",
         *free as f64 / 1e6, *reserved as f64 / 1e6
     )]
     Full {

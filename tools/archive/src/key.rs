@@ -29,7 +29,10 @@ const WORK_FACTOR: u8 = 16;
 const MAX_WORK_FACTOR: u8 = 18;
 
 /// Refuses a line that only precedes the secret in its file. A generated password may start with `#`, but has no spaces.
-pub(crate) fn check_new_password(password: &str) -> Result<(), ArchiveError> {
+///
+/// # Errors
+/// When the line is a PEM heading or a comment.
+pub fn check_new_password(password: &str) -> Result<(), ArchiveError> {
     let line = password.trim();
     let is_marked = line.starts_with(['#', ';']) || line.starts_with("//");
     let is_rule = line.chars().all(|c| "#;/-=*".contains(c));

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `key.age` | the key of all other objects, under the password; the format version and the genesis hash |
 //! | `genesis.age` | the genesis document |
-//! | `bases/ID.snapshot.age` | a base: a snapshot file |
+//! | `bases/ID.snapshot.age` | a base: a snapshot file; since 0.6 without older blocks |
 //! | `bases/ID.json.age` | its [`Base`], written last |
 //! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
+//! | `packs/TIMELINE/LAST-FIRST-HASH.age` | a [`Pack`]: its version (1), and borsh of its blocks with their results |
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
 //! | `disowned/TIMELINE.age` | its own name: the operator has given this timeline up |
 //!
@@ -19,6 +20,7 @@ mod credentials;
 mod error;
 mod frontier;
 mod key;
+mod pack;
 mod retention;
 mod scrub;
 mod space;
@@ -27,11 +29,13 @@ mod verify;
 mod writer;
 
 pub use archive::{Archive, Branch};
-pub use catalog::{Base, Catalog, Route, Segment, TimelineId};
+pub use catalog::{Base, Catalog, Pack, Route, Segment, TimelineId};
 pub use credentials::{Credentials, CredentialsError};
 pub use error::ArchiveError;
 pub use frontier::{FrontierWatch, compare};
-pub use retention::Expired;
+pub use key::check_new_password;
+pub use pack::{PackWriter, intact_packs, read_pack};
+pub use retention::{Expired, retain};
 pub use scrub::{Damage, Finding, Hole, Scrub};
 pub use space::{SpaceError, check_space};
 pub use store::Store;

@@ -1,62 +1,149 @@
-//! Which objects a writer may delete. Pure.
+//! Deletes what has expired, after reading back the objects that then hold the only copy.
 
-use std::num::NonZeroUsize;
+mod expired;
+
+use std::{io, num::NonZeroUsize};
 
 use axolotl_chain::Timelines;
-use axolotl_common::Origin;
+use axolotl_common::{BlockRanges, Height};
 
-use crate::{Base, Catalog, Segment, TimelineId};
+pub use self::expired::Expired;
+use crate::{
+    Archive, ArchiveError, Base, Catalog, Pack, Segment, TimelineId, catalog::BASES, intact_packs,
+};
 
-/// Objects that no kept restore point needs, and that hold no block's only copy.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Expired {
-    /// Bases.
-    pub bases: Vec<Base>,
-    /// Segments.
-    pub segments: Vec<Segment>,
+/// Applies [`Expired`]. Its memory does not grow with the number of segments or packs.
+///
+/// # Errors
+/// When the storage fails, or an object that would become the only copy is damaged. Nothing is lost then.
+pub fn retain(archive: &Archive, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
+    let timeline = TimelineId::from(line.current());
+    archive.remove_unfinished(BASES);
+    let mut catalog = archive.outline()?;
+    let mut expired = Expired::of(&catalog, line, keep);
+    let mut gone = blocks_in(&expired, &catalog, timeline);
+    let packed = intact_packs(archive, line, &gone)?;
+    if !gone
+        .within(&catalog.packed(line))
+        .without(&packed)
+        .is_empty()
+    {
+        // Only the packs that were read count now. The scrub repairs the others.
+        catalog.packs = runs(&catalog.packs, &packed);
+        expired = Expired::of(&catalog, line, keep);
+        gone = blocks_in(&expired, &catalog, timeline);
+    }
+    let Some(lowest) = gone.first() else {
+        return Ok(());
+    };
+    catalog.bases.retain(|base| !expired.bases.contains(base));
+    read_back(archive, &catalog, line, keep, gone.without(&packed))?;
+
+    // In this order, an interruption leaves no base that lacks a part.
+    let store = &archive.store;
+    store.delete(expired.bases.iter().map(Base::manifest_name).collect())?;
+    store.delete(expired.bases.iter().map(Base::name).collect())?;
+    archive.batches(timeline, lowest, |mut batch| {
+        let has_more = batch.last().map(|segment| segment.last) <= expired.blocks.last();
+        batch.retain(|segment| expired.includes(&segment.blocks()));
+        store.delete(batch.iter().map(Segment::name).collect())?;
+        Ok(has_more)
+    })
 }
 
-impl Expired {
-    /// Returns what may go if the current timeline keeps its newest `keep` bases. Other timelines lose nothing.
-    pub fn of(catalog: &Catalog, line: &Timelines, keep: NonZeroUsize, origin: Origin) -> Self {
-        let timeline = TimelineId::from(line.current());
-        let mut old = catalog.bases_of(line);
-        old.retain(|base| base.timeline() == timeline);
-        let kept = old.split_off(old.len().saturating_sub(keep.get()));
-        // A later timeline may branch off anywhere.
-        let is_newest = catalog
-            .ends()
-            .keys()
-            .all(|other| *other == timeline || other.epoch < timeline.epoch);
-        let Some(anchor) = kept.first().filter(|_| is_newest && !old.is_empty()) else {
-            return Self::default();
-        };
-        if origin.holds_all(anchor.holdings.oldest_block) {
-            let is_covered = |segment: &&Segment| {
-                segment.timeline == timeline && segment.last <= anchor.height()
-            };
-            return Self {
-                bases: old.into_iter().cloned().collect(),
-                segments: catalog
-                    .segments
-                    .iter()
-                    .filter(is_covered)
-                    .copied()
-                    .collect(),
-            };
+/// Returns the blocks in the objects that are about to be deleted.
+fn blocks_in(expired: &Expired, catalog: &Catalog, timeline: TimelineId) -> BlockRanges {
+    let own = catalog
+        .segments
+        .iter()
+        .filter(|run| run.timeline == timeline);
+    let archived: BlockRanges = Vec::from_iter(own.map(|run| [run.first, run.last])).into();
+    let of_segments = archived.within(&expired.blocks);
+    expired
+        .bases
+        .iter()
+        .fold(of_segments, |all, base| all.with(&base.blocks()))
+}
+
+/// Cuts merged packs down to these blocks.
+fn runs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
+    let mut runs = Vec::new();
+    for Pack(run) in merged {
+        runs.extend(run.blocks().within(blocks).iter().map(|part| {
+            Pack(Segment {
+                first: Height(*part.start()),
+                last: Height(*part.end()),
+                ..*run
+            })
+        }));
+    }
+    runs
+}
+
+/// Reads the oldest kept base, which becomes the oldest restore point, and the bases and segments that stand in for `unpacked` blocks.
+fn read_back(
+    archive: &Archive,
+    remaining: &Catalog,
+    line: &Timelines,
+    keep: NonZeroUsize,
+    mut unpacked: BlockRanges,
+) -> Result<(), ArchiveError> {
+    let mut stages = remaining.stages(line);
+    stages.retain(|stage| stage.base.timeline() == line.current().into());
+    let bases = || stages.iter().rev().map(|stage| &stage.base);
+    let anchor = bases().nth(keep.get() - 1);
+    for base in anchor
+        .into_iter()
+        .chain(bases().filter(|base| Some(*base) != anchor))
+    {
+        if Some(base) == anchor || !unpacked.within(&base.blocks()).is_empty() {
+            read_through(archive, base, line, base.height())?;
+            unpacked = unpacked.without(&base.blocks());
         }
-        // The nodes have pruned, so the segments are the history. A base may go if an earlier one leads to it with as many blocks.
-        let (mut expired, mut earlier) = (Self::default(), None::<&Base>);
-        for base in old {
-            let replaces = |earlier: &Base| {
-                earlier.holdings.oldest_block <= base.holdings.oldest_block
-                    && catalog.route_from(earlier, line, base.height()).end() == base.height()
+    }
+    for stage in &stages {
+        if let Some(top) = unpacked
+            .within(&BlockRanges::of(stage.base.height(), stage.end()))
+            .last()
+        {
+            read_through(archive, &stage.base, line, top)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads a base, and the segments that lead from it to a block of its timeline.
+fn read_through(
+    archive: &Archive,
+    base: &Base,
+    line: &Timelines,
+    target: Height,
+) -> Result<(), ArchiveError> {
+    archive
+        .read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
+        .map_err(ArchiveError::storage)?;
+    let mut end = base.height();
+    if end < target {
+        archive.batches(base.timeline(), end, |segments| {
+            let batch = Catalog {
+                segments,
+                ..Catalog::default()
             };
-            match earlier.is_some_and(replaces) {
-                true => expired.bases.push(base.clone()),
-                false => earlier = Some(base),
+            let legs = batch.legs(line, end, target);
+            for download in archive
+                .store
+                .downloads(legs.iter().map(|(segment, _)| segment.name()))
+            {
+                archive.read_segment(download?)?;
             }
-        }
-        expired
+            end = legs.last().map_or(end, |(_, last)| *last);
+            Ok(end < target)
+        })?;
+    }
+    match end < target {
+        true => Err(ArchiveError::Missing {
+            name: format!("the segment with block {}", end.next()),
+        }),
+        false => Ok(()),
     }
 }

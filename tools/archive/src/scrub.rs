@@ -1,23 +1,29 @@
 //! Rereads a writer's timeline, to find damage while the chain can still repair it.
 //!
-//! Segments were verified when they were written, and their encryption is authenticated, so reading one shows that it is intact.
+//! Segments and packs were verified when they were written, and their encryption is authenticated, so reading one shows that it is intact.
 //! Only an object that was read counts as damaged. An outage of the storage ends the pass.
 
 use std::{
     cmp::Reverse,
     io::{self, Read, Write},
+    num::NonZeroUsize,
     ops::RangeInclusive,
     sync::Arc,
 };
 
 use axolotl_chain::{Holdings, RawBlock, Timelines, verify_history};
-use axolotl_common::Height;
+use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Base, Segment, catalog::BASES, key::KEY, verify::verify_base};
+use crate::{
+    Archive, ArchiveError, Base, Pack, Segment, catalog::BASES, intact_packs, key::KEY, read_pack,
+    verify::verify_base,
+};
 
 /// Each request is paced as if it read this many bytes more.
 const REQUEST_BYTES: usize = 200 << 10;
+/// Packs that one pass reads, so that an old chain's newest objects are reread as often as a young one's.
+const PACKS_PER_PASS: usize = 64;
 
 /// Blocks of the current timeline that must be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +50,8 @@ pub enum Damage {
     Base(Box<Base>),
     /// Blocks.
     Blocks(Hole),
+    /// A pack.
+    Pack(Pack),
     /// A part that the storage fails to read, although it reads others. It may be intact, so it is not replaced.
     Unreadable(Box<Damage>),
 }
@@ -67,6 +75,8 @@ pub struct Scrub<'a> {
     pub spec: &'a Arc<ChainSpec>,
     /// The writer's timelines.
     pub line: &'a Timelines,
+    /// The bases that retention keeps. Below them, it deletes the segments that packs cover.
+    pub keep: Option<NonZeroUsize>,
     /// Called with the bytes that were read; it may sleep.
     pub pace: &'a dyn Fn(usize),
 }
@@ -127,7 +137,16 @@ impl Scrub<'_> {
                 continue;
             }
             let lost_from = |first: Height| is_needed.then_some(first.max(base.height().next()));
-            for heights in outline.gaps(timeline, base.height(), top) {
+            let mut gaps = outline.gaps(timeline, base.height(), top);
+            if self.keep.is_some_and(|keep| index >= keep.get()) {
+                let history = outline.history(self.line);
+                gaps.retain(|gap| {
+                    !BlockRanges::of(*gap.start(), *gap.end())
+                        .without(&history)
+                        .is_empty()
+                });
+            }
+            for heights in gaps {
                 let first = *heights.start();
                 note(
                     Damage::Blocks(Hole {
@@ -159,6 +178,31 @@ impl Scrub<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Reads some of the packs from block `from` on, those of earlier timelines included. Returns where to continue; `None` after
+    /// the last.
+    pub fn packs(
+        &self,
+        from: Height,
+        found: &mut dyn FnMut(Finding),
+    ) -> Result<Option<Height>, ArchiveError> {
+        let mut packs = self.archive.packs(self.line, from);
+        // A listing must not stay open during the paced reads.
+        let packs: Vec<Pack> = packs
+            .by_ref()
+            .take(PACKS_PER_PASS + 1)
+            .collect::<Result<_, _>>()?;
+        for pack in packs.iter().take(PACKS_PER_PASS) {
+            if let Some((damage, error)) = self.examine(Damage::Pack(*pack))? {
+                found(Finding {
+                    damage,
+                    cause: error.to_string(),
+                    lost_from: None,
+                });
+            }
+        }
+        Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last))
     }
 
     /// Returns what is wrong with a part. One bad read is not enough, since a damaged base will be deleted.
@@ -240,6 +284,27 @@ impl Scrub<'_> {
                     _ => Ok(None),
                 }
             }
+            Damage::Pack(pack) => {
+                let read = read_pack(archive, pack).map(|blocks| {
+                    (self.pace)(
+                        blocks
+                            .iter()
+                            .map(|one| one.block.len() + one.proof.size())
+                            .sum(),
+                    );
+                });
+                // A missing pack is a gap like any other, which the archiver fills.
+                let Some(error @ ArchiveError::Damaged { .. }) = loss(read)? else {
+                    return Ok(None);
+                };
+                // Its blocks above the end of its timeline cannot be written again, and this chain does not need them.
+                let held = pack.blocks_on(self.line);
+                let is_replaced = held != pack.0.blocks()
+                    && held
+                        .without(&intact_packs(archive, self.line, &held)?)
+                        .is_empty();
+                Ok((!is_replaced).then_some(error))
+            }
             Damage::Blocks(hole) => {
                 let (first, last) = hole.heights.clone().into_inner();
                 let mut catalog = archive.bases(&mut Vec::new())?;
@@ -290,11 +355,15 @@ impl Scrub<'_> {
     /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the archive does without it.
     pub fn discard(&self, damaged: &Base) -> Result<bool, ArchiveError> {
         let (catalog, store) = (self.archive.outline()?, &self.archive.store);
+        let blocks = damaged.blocks();
         let is_covered = catalog.bases_of(self.line).into_iter().any(|base| {
             base.id != damaged.id
                 && base.holdings.oldest_block <= damaged.holdings.oldest_block
                 && catalog.route_from(base, self.line, damaged.height()).end() >= damaged.height()
-        });
+        }) || (blocks.without(&catalog.packed(self.line)).is_empty()
+            && blocks
+                .without(&intact_packs(self.archive, self.line, &blocks)?)
+                .is_empty());
         if !is_covered {
             return Ok(!store.has(&damaged.manifest_name())?);
         }

@@ -53,7 +53,7 @@ impl Store {
         Self::new(url, credentials, Retry::Long)
     }
 
-    /// Opens a place that exists, for a writer. A writer must report an outage promptly, so only the transfers of bases are
+    /// Opens a place that exists, for a writer. A writer must report an outage promptly, so only the transfers of bases and packs are
     /// repeated for minutes.
     ///
     /// # Errors

@@ -2,11 +2,13 @@
 
 use std::{io::Read, sync::Arc};
 
-use axolotl_chain::{History, Position, Timelines, verify_history};
+use axolotl_chain::{History, Position, Timelines, verify_history, verify_state};
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Base, Catalog, Route};
+use crate::{Archive, ArchiveError, Base, Catalog, Route, read_pack};
+
+type BaseCheck = fn(&Arc<ChainSpec>, &Base, &mut dyn Read) -> Result<History, ArchiveError>;
 
 /// Verifies objects, and moves those that fail from the catalog to `lost`.
 pub struct Verifier<'a> {
@@ -23,7 +25,7 @@ pub struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    /// Returns the intact route that comes nearest to `target`, and where it ends.
+    /// Returns the intact route that comes nearest to `target`, and where it ends. It does not read the blocks below its base.
     ///
     /// # Errors
     /// When the storage fails.
@@ -32,10 +34,10 @@ impl Verifier<'_> {
         line: &Timelines,
         target: Height,
     ) -> Result<Option<(Route, Position)>, ArchiveError> {
-        self.first_intact(|catalog| catalog.route(line, target))
+        self.first_intact(|catalog| catalog.route(line, target), verify_base_state)
     }
 
-    /// Verifies every object that some height of a chain needs.
+    /// Verifies every object that some height of a chain needs, and reads its packs.
     ///
     /// # Errors
     /// When the storage fails.
@@ -49,8 +51,20 @@ impl Verifier<'_> {
                     .contains(base)
                     .then(|| catalog.route_from(base, line, target))
             };
-            if self.first_intact(route)?.is_some() {
+            if self.first_intact(route, verify_base)?.is_some() {
                 target = base.height();
+            }
+        }
+        let mut packs = self.catalog.packs.clone();
+        packs.retain(|pack| !pack.blocks_on(line).is_empty());
+        for pack in packs {
+            (self.progress)(pack.0.last);
+            match read_pack(self.archive, &pack) {
+                Err(error) if error.lost_object().is_some() => {
+                    self.catalog.remove(&pack.name());
+                    self.lost.push(error);
+                }
+                read => drop(read?),
             }
         }
         Ok(())
@@ -59,9 +73,10 @@ impl Verifier<'_> {
     fn first_intact(
         &mut self,
         find: impl Fn(&Catalog) -> Option<Route>,
+        check: BaseCheck,
     ) -> Result<Option<(Route, Position)>, ArchiveError> {
         while let Some(route) = find(self.catalog) {
-            match self.follow(&route) {
+            match self.follow(&route, check) {
                 Ok(position) => return Ok(Some((route, position))),
                 Err(error)
                     if error
@@ -76,12 +91,12 @@ impl Verifier<'_> {
         Ok(None)
     }
 
-    fn follow(&self, route: &Route) -> Result<Position, ArchiveError> {
+    fn follow(&self, route: &Route, check: BaseCheck) -> Result<Position, ArchiveError> {
         let base = &route.base;
         (self.progress)(base.height());
         let mut history = self
             .archive
-            .read_base(base, |snapshot| verify_base(self.spec, base, snapshot))??;
+            .read_base(base, |snapshot| check(self.spec, base, snapshot))??;
         for (blocks, (segment, last)) in self.archive.blocks(route).zip(&route.legs) {
             (self.progress)(*last);
             for block in blocks? {
@@ -102,13 +117,29 @@ pub(crate) fn verify_base(
 ) -> Result<History, ArchiveError> {
     let (contents, history) = verify_history(spec, snapshot)
         .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-    if (history.position().hash, contents.oldest_block())
-        != (base.holdings.position.hash, base.holdings.oldest_block)
-    {
-        return Err(ArchiveError::damaged(
-            &base.name(),
-            "it is another snapshot than its manifest says",
-        ));
+    let is_described = (history.position().hash, contents.oldest_block())
+        == (base.holdings.position.hash, base.holdings.oldest_block);
+    is_described.then_some(history).ok_or_else(|| swapped(base))
+}
+
+/// As [`verify_base`], without the older blocks of a full base.
+fn verify_base_state(
+    spec: &Arc<ChainSpec>,
+    base: &Base,
+    snapshot: &mut dyn Read,
+) -> Result<History, ArchiveError> {
+    if base.holdings.oldest_block == base.height() {
+        return verify_base(spec, base, snapshot);
     }
-    Ok(history)
+    let history =
+        verify_state(spec, snapshot).map_err(|error| ArchiveError::damaged(&base.name(), error))?;
+    let is_described = history.position().hash == base.holdings.position.hash;
+    is_described.then_some(history).ok_or_else(|| swapped(base))
+}
+
+fn swapped(base: &Base) -> ArchiveError {
+    ArchiveError::damaged(
+        &base.name(),
+        "it is another snapshot than its manifest says",
+    )
 }

@@ -28,6 +28,20 @@ pub enum WriteError {
     OtherTimeline,
 }
 
+/// Returns the position of a stream's last block, which must belong to the chain on `line`.
+pub(crate) fn position_on(line: &Timelines, history: &History) -> Result<Position, WriteError> {
+    // A node may have an adopted block with its certificate, and then shows the record one block later.
+    let position = Position {
+        timelines: line.up_to(history.height()),
+        ..history.position()
+    };
+    let is_adopted = position.timelines.current().adopts == Some(position.hash);
+    match *history.timelines() == position.timelines || is_adopted {
+        true => Ok(position),
+        false => Err(WriteError::OtherTimeline),
+    }
+}
+
 /// Continues a route. It outlasts a stream, so a change of the source needs no listing.
 pub struct SegmentWriter {
     archive: Arc<Archive>,
@@ -105,15 +119,7 @@ impl SegmentWriter {
     pub fn take(&mut self, block: RawBlock) -> Result<(), WriteError> {
         self.history.follow(&block)?;
         let (height, (end, hash)) = (self.history.height(), self.end);
-        // A node may have an adopted block with its certificate, and then shows the record one block later.
-        let position = Position {
-            timelines: self.line.up_to(height),
-            ..self.history.position()
-        };
-        let is_adopted = position.timelines.current().adopts == Some(position.hash);
-        if *self.history.timelines() != position.timelines && !is_adopted {
-            return Err(WriteError::OtherTimeline);
-        }
+        let position = position_on(&self.line, &self.history)?;
         if height < end {
             return Ok(());
         } else if height > end.next() {

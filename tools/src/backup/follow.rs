@@ -1,6 +1,6 @@
 //! `axolotl backup --follow`: the archiver (decision 57).
 //!
-//! Blocks, bases with repairs, the scrub, reports and missing history each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
+//! Blocks, bases with repairs, packs, the scrub, reports and missing history each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
 //! restart, the archive shows where to continue.
 
 use std::{
@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Base, SegmentWriter, WriteError, compare};
+use axolotl_archive::{ArchiveError, Base, Catalog, SegmentWriter, WriteError, compare};
 use axolotl_chain::{Frame, History, Position, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
@@ -24,8 +24,8 @@ use tokio::{
 };
 
 use super::{
-    Job, RETRY_INTERVAL, history::Restorer, repair, scrub, session::Session, single::detached,
-    source,
+    Job, RETRY_INTERVAL, history::Restorer, packing, repair, scrub, session::Session,
+    single::detached, source,
 };
 
 /// Interval of segments and reports. With the timeout of a stream, it bounds what the loss of a site costs.
@@ -39,6 +39,9 @@ const LIST_PAUSE_PER_SEGMENT: Duration = Duration::from_millis(100);
 const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
 const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
 const LATER_TIMELINE: &str = "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites";
+/// Advice where the key is gone and other objects are not. No new archive starts there.
+const LACKS_KEY: &str =
+    "; bring it back, or move the archive's other objects away and run `axolotl backup start-over`";
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
@@ -69,6 +72,12 @@ struct State {
     has_tried_registry: bool,
     /// When retention last ran because of a refused write.
     made_room: Option<Instant>,
+    /// Passes of the scrub that have ended. After each, the packs are listed again.
+    scrubs: u64,
+    /// The lowest block that a restore brings back, once that is known.
+    oldest_block: Option<Height>,
+    /// Why no packs are written.
+    pack_failure: Option<String>,
 }
 
 struct Archiver {
@@ -85,14 +94,22 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
         job,
         state: watch::Sender::default(),
     });
-    let [blocks, bases, scrubs, reports, history] = [(); 5].map(|()| Arc::clone(&archiver));
+    let [blocks, bases, packs, scrubs, reports, history] = [(); 6].map(|()| Arc::clone(&archiver));
     tokio::select! {
         ended = detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
         ended = detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
+        ended = detached(move || Handle::current().block_on(packs.keep_packing())) => ended,
         ended = detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
         ended = detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
         ended = detached(move || Handle::current().block_on(history.keep_restoring())) => ended,
     }
+}
+
+/// What the thread of the packs knows of the archive.
+struct Listing {
+    /// The newest base, and the number of the scrub's passes, at the time of the listing.
+    made_after: (String, u64),
+    catalog: Catalog,
 }
 
 /// What the thread of the blocks keeps from one stream to the next.
@@ -169,7 +186,10 @@ impl Archiver {
                 (tail.session, tail.writer, tail.last_base) = (None, None, None);
                 self.state.send_modify(|state| state.footing = None);
             }
-            let failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
+            let mut failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
+            if is_lost && matches!(of_archive, Some(ArchiveError::Missing { .. })) {
+                failure += LACKS_KEY;
+            }
             if of_archive.is_some_and(|error| !matches!(error, ArchiveError::Ahead))
                 || started.elapsed() > STARTUP
             {
@@ -400,6 +420,7 @@ impl Archiver {
                 .clone();
             let Footing { session, line, .. } = state.footing.expect("it was awaited");
             let pause = scrub::pass(&session, &line, state.stored);
+            self.state.send_modify(|state| state.scrubs += 1);
             sleep(SEGMENT_INTERVAL).await;
             // An archive that was opened again may have changed meanwhile.
             let reopened = states.wait_for(|state| {
@@ -410,6 +431,85 @@ impl Archiver {
             });
             drop(timeout(pause, reopened).await);
         }
+    }
+
+    async fn keep_packing(&self) -> anyhow::Result<()> {
+        let (mut listed, mut failing_since) = (None, None::<Instant>);
+        loop {
+            let State {
+                footing,
+                stored,
+                scrubs,
+                ..
+            } = self.state.borrow().clone();
+            let Some(footing) = footing else {
+                listed = None;
+                self.state
+                    .send_modify(|state| (state.oldest_block, state.pack_failure) = (None, None));
+                sleep(MIN_BACKOFF).await;
+                continue;
+            };
+            let started = Instant::now();
+            let packed = Box::pin(self.pack(&footing, stored, scrubs, &mut listed)).await;
+            // Nodes restart, and other threads report a storage that is away.
+            failing_since = packed.is_err().then(|| failing_since.unwrap_or(started));
+            // Nodes that are too old for packs provide full bases instead.
+            let is_lasting = footing.base.holdings.oldest_block == footing.base.height()
+                && failing_since.is_some_and(|since| since.elapsed() > RETRY_INTERVAL);
+            let failure = packed.as_ref().err().filter(|_| is_lasting).map(|error| {
+                format!(
+                    "{}: older blocks are not archived: {}",
+                    self.job.url,
+                    error_chain(error.as_ref())
+                )
+            });
+            self.state.send_modify(|state| state.pack_failure = failure);
+            match packed {
+                Ok(true) => {}
+                Ok(false) => sleep(SEGMENT_INTERVAL).await,
+                Err(_) => {
+                    sleep((4 * started.elapsed()).clamp(SEGMENT_INTERVAL, RETRY_INTERVAL)).await;
+                }
+            }
+        }
+    }
+
+    /// Takes one step of packing, and returns whether there was any to take.
+    async fn pack(
+        &self,
+        footing: &Footing,
+        stored: Height,
+        scrubs: u64,
+        listed: &mut Option<Listing>,
+    ) -> anyhow::Result<bool> {
+        let Footing {
+            session,
+            line,
+            base,
+        } = footing;
+        let is_current = |known: &Listing| known.made_after == (base.id.clone(), scrubs);
+        let known = match listed.take().filter(is_current) {
+            Some(known) => known,
+            None => Listing {
+                made_after: (base.id.clone(), scrubs),
+                catalog: session.archive.outline()?,
+            },
+        };
+        let catalog = &mut listed.insert(known).catalog;
+        let show = |catalog: &Catalog| {
+            let oldest = catalog.oldest_block(line, base.height());
+            self.state.send_modify(|state| state.oldest_block = oldest);
+        };
+        show(catalog);
+        let before = catalog.packed(line).around(base.height());
+        let has_packed = packing::step(session, line, catalog, (base.height(), stored)).await?;
+        show(catalog);
+        // Older bases stay until the packs reach the newest one.
+        let after = catalog.packed(line).around(base.height());
+        if after.map(|run| *run.start()) != before.map(|run| *run.start()) {
+            session.retain(line);
+        }
+        Ok(has_packed)
     }
 
     /// Serves the blocks that no running node holds. That needs no footing: new nodes may lack the blocks that would continue the archive.
@@ -547,10 +647,11 @@ impl Archiver {
             let mut progress = ArchiveProgress {
                 archived: state.archived.filter(|_| footing.is_some()),
                 lost_from: (state.is_lost && state.failure.is_some()).then_some(Height(0)),
-                failure: state.failure.or(own_failure.take()),
+                failure: state.failure.or(own_failure.take()).or(state.pack_failure),
                 ..Default::default()
             };
-            if let Some(Footing { session, .. }) = &footing {
+            if let Some(Footing { session, base, .. }) = &footing {
+                progress.oldest_block = state.oldest_block.or(Some(base.holdings.oldest_block));
                 progress.archive = Some(self.known(session));
                 session
                     .findings

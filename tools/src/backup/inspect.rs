@@ -9,10 +9,14 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchiveError, Branch, Segment};
-use axolotl_client::{options::OutputArgs, output, table};
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+};
 use axolotl_common::{Epoch, Height, registry_backup};
 use axolotl_service::backup_url::BackupUrl;
-use axolotl_settings::Sources;
+use axolotl_settings::{Role, Sources};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
@@ -26,12 +30,37 @@ use super::{
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct InspectArgs {
-    /// A directory or s3:// URL that `axolotl backup` wrote to, or one backup in such a directory.
-    backup: PathBuf,
+    /// A directory or s3:// URL that `axolotl backup` wrote to, or one backup in such a directory [default: BACKUP_URL of the
+    /// settings, with their password and credentials].
+    backup: Option<PathBuf>,
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+impl InspectArgs {
+    /// Returns the place, and these arguments with the secrets of the settings where they name none.
+    fn resolve(&self, sources: &Sources) -> Result<(BackupUrl, Self), Usage> {
+        let setting = |name| Some(PathBuf::from(sources.get(Role::Registry, name)?.text));
+        let mut args = self.clone();
+        if let Some(named) = &self.backup {
+            return Ok((url_of(named)?, args));
+        }
+        let place = setting("BACKUP_URL").ok_or_else(|| {
+            Usage("name a backup, or with --config the settings that have BACKUP_URL".to_owned())
+        })?;
+        let access = &mut args.access;
+        access.password_file = access
+            .password_file
+            .take()
+            .or_else(|| setting("BACKUP_PASSWORD_FILE"));
+        access.credentials_file = access
+            .credentials_file
+            .take()
+            .or_else(|| setting("BACKUP_CREDENTIALS_FILE"));
+        Ok((url_of(&place)?, args))
+    }
 }
 
 /// Returns a block's time in RFC 3339.
@@ -44,9 +73,9 @@ pub(crate) fn block_time(timestamp: u64) -> String {
 
 /// Lists what can be restored.
 pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let url = url_of(&args.backup)?;
+    let (url, args) = args.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
-        return archive(args, &url, sources, false);
+        return archive(&args, &url, sources, false);
     };
     let all = Single::at(directory)
         .manifest()
@@ -74,9 +103,9 @@ pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<Exit
 
 /// Verifies an archive, or one backup.
 pub(super) async fn verify(args: &InspectArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let url = url_of(&args.backup)?;
+    let (url, args) = args.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
-        return archive(args, &url, sources, true);
+        return archive(&args, &url, sources, true);
     };
     let outcome = verify_single(directory, args.access.password_file.as_deref()).await?;
     match args.output.json {
@@ -92,6 +121,8 @@ struct Shown {
     timeline: Epoch,
     /// First and last height of each range.
     restorable: Vec<(Height, Height)>,
+    /// The lowest block that comes back with the last restorable one.
+    oldest_block: Option<Height>,
     last_block: Height,
     last_block_time: Option<String>,
     bases: usize,
@@ -105,13 +136,14 @@ impl Shown {
             .newest
             .as_ref()
             .filter(|newest| newest.height == branch.end);
+        let ranges = listed.ranges(branch);
+        let end = branch.newest.as_ref().zip(ranges.last());
         Self {
             timeline: branch.id.epoch,
-            restorable: listed
-                .ranges(branch)
-                .into_iter()
-                .map(|range| range.into_inner())
-                .collect(),
+            oldest_block: end.and_then(|(newest, range)| {
+                listed.catalog.oldest_block(&newest.timelines, *range.end())
+            }),
+            restorable: ranges.into_iter().map(|range| range.into_inner()).collect(),
             last_block: branch.end,
             disowned: branch.is_disowned,
             last_block_time: last.map(|last| block_time(last.timestamp)),
@@ -124,7 +156,7 @@ impl Shown {
         }
     }
 
-    fn cells(&self) -> [table::Cell; 4] {
+    fn cells(&self) -> [table::Cell; 5] {
         let ranges: Vec<_> = self
             .restorable
             .iter()
@@ -147,6 +179,8 @@ impl Shown {
                 self.last_block_time.as_deref().unwrap_or("an unknown time")
             ),
             self.bases.to_string(),
+            self.oldest_block
+                .map_or_else(|| "none".to_owned(), |oldest| oldest.to_string()),
         ]
         .map(table::plain)
     }
@@ -234,7 +268,13 @@ fn archive(
     } else {
         let rows: Vec<_> = timelines.iter().map(Shown::cells).collect();
         output::print(&table::render(
-            ["TIMELINE", "RESTORABLE HEIGHTS", "LAST BLOCK", "BASES"],
+            [
+                "TIMELINE",
+                "RESTORABLE HEIGHTS",
+                "LAST BLOCK",
+                "BASES",
+                "HISTORY FROM",
+            ],
             &rows,
             false,
         ))?;

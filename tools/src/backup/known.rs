@@ -3,20 +3,29 @@
 use std::{
     path::{self, Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
+use anyhow::bail;
 use axolotl_archive::{Archive, ArchiveError, Credentials, Store};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
-use axolotl_common::{Hash, registry_api::KnownArchive};
+use axolotl_common::{
+    Hash,
+    registry_api::{KnownArchive, StatusResponse},
+};
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::Sources;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::{ChainArgs, Purpose, source::is_absent};
 
 const PATH: &str = "/backup/archives";
+/// Time for a failing archiver to try again, and to report that it works.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Arguments of `axolotl backup start-over`.
 #[derive(Args, Clone, Debug)]
@@ -78,7 +87,7 @@ pub(super) fn store(
     }
 }
 
-/// Has the registry forget its archives.
+/// Has the registry forget its archives. Fails unless that helps the archiver.
 pub(super) async fn start_over(
     args: &StartOverArgs,
     sources: &Sources,
@@ -88,6 +97,7 @@ pub(super) async fn start_over(
         .operator(&args.chain.find(sources, Purpose::Backup)?)?;
     let known: Vec<KnownArchive> = registry.read(PATH).await?;
     registry.command(Method::DELETE, PATH, None).await?;
+    await_archiver(&registry).await?;
     match args.output.json {
         true => output::print_json(&json!({ "forgotten": known.len() }))?,
         false if known.is_empty() => {
@@ -98,4 +108,19 @@ pub(super) async fn start_over(
         )?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Waits until the archiver reports no failure.
+async fn await_archiver(registry: &RegistryClient) -> anyhow::Result<()> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        let status: StatusResponse = registry.status().await?;
+        match status.archive.and_then(|archive| archive.failure) {
+            None => return Ok(()),
+            Some(failure) if Instant::now() >= deadline => {
+                bail!("a new archive is allowed, but the archiver still fails: {failure}")
+            }
+            Some(_) => sleep(POLL_INTERVAL).await,
+        }
+    }
 }

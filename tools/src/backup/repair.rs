@@ -7,6 +7,7 @@ use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
 
 use super::{
+    packing,
     scrub::{Pace, Pending},
     session::Session,
     source,
@@ -16,6 +17,11 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 #[error("it needs a new base snapshot")]
 struct NeedsBase;
+
+/// A repair that waits until packs hold the blocks of a damaged base.
+#[derive(Debug, thiserror::Error)]
+#[error("its blocks are not packed yet")]
+struct NeedsPacks;
 
 /// Tries every pending repair; returns whether one needs a base after `newest`.
 pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> bool {
@@ -44,6 +50,7 @@ pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> b
                 }
             }
             Err(error) if error.is::<NeedsBase>() => needs_base = true,
+            Err(error) if error.is::<NeedsPacks>() => {}
             Err(error) => fail(session, damage, &error),
         }
     }
@@ -90,12 +97,19 @@ impl Repair<'_> {
             },
             Damage::Base(base) => {
                 self.bypass(damage, has_newer_base)?;
+                if self.scrub.discard(base)? {
+                    return Ok(true);
+                }
+                let nodes = source::nodes(&session.registry, &session.options).await?;
+                let oldest = base.holdings.oldest_block;
                 ensure!(
-                    self.scrub.discard(base)?,
+                    nodes.iter().all(|node| node.oldest_block > oldest),
+                    NeedsPacks
+                );
+                bail!(
                     "no node has its oldest blocks. Replace it from a copy of the archive and restart, or delete bases/{}.* to accept the loss",
                     base.id
                 );
-                return Ok(true);
             }
             Damage::Blocks(hole) => {
                 let Some(loss) = self.scrub.check(damage)? else {
@@ -117,6 +131,7 @@ impl Repair<'_> {
                 }
             }
             _ if self.scrub.check(damage)?.is_none() => return Ok(false),
+            Damage::Pack(pack) => packing::rewrite(session, self.scrub.line, *pack).await?,
             Damage::Genesis => session.save_genesis().await?,
             Damage::Registry => drop(session.save_registry(self.scrub.line.current()).await?),
             Damage::Manifest { id } => self.scrub.rebuild_manifest(id).map_err(

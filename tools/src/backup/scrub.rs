@@ -75,6 +75,8 @@ struct Known {
     verified: Option<VerifiedBlock>,
     /// ID of the last base that a repair has read back. A repair that keeps failing must not download it each time.
     read_back: Option<String>,
+    /// The block at which the next pass continues with the packs.
+    next_pack: Option<Height>,
 }
 
 impl Findings {
@@ -143,6 +145,11 @@ impl Findings {
     pub(super) fn amend(&self, progress: &mut ArchiveProgress, url: &str) {
         let known = self.lock();
         progress.verified.clone_from(&known.verified);
+        for one in &known.pending {
+            if let Damage::Pack(pack) = &one.finding.damage {
+                progress.oldest_block = progress.oldest_block.max(Some(pack.0.last.next()));
+            }
+        }
         let loud = known
             .pending
             .iter()
@@ -179,6 +186,18 @@ pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration
                 .then_some(VerifiedBlock { height: end, time });
         },
     );
+    // After a restart, the time picks the first pack. Frequent restarts would otherwise leave the later ones unread.
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_micros() as u64;
+    let next_pack = findings.lock().next_pack;
+    let outcome = outcome.and_then(|()| {
+        let from = next_pack.unwrap_or(Height(now % end.0.max(1)));
+        let next = scrub.packs(from, &mut |finding| _ = findings.add(finding))?;
+        findings.lock().next_pack = Some(next.unwrap_or_default());
+        Ok(())
+    });
     if let Err(error) = &outcome {
         output::note(&format!("warning: the scrub was interrupted: {error}"));
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_archive::{Archive, ArchiveError, Base, FrontierWatch, Scrub, Store};
+use axolotl_archive::{Archive, ArchiveError, Base, FrontierWatch, Scrub, Store, retain};
 use axolotl_chain::{SnapshotContents, Timeline, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
@@ -21,7 +21,7 @@ use axolotl_ledger::ChainSpec;
 use axolotl_service::password::Password;
 
 use super::{
-    TakeArgs,
+    TakeArgs, packing,
     scrub::Findings,
     single::{CHAIN, GENESIS},
     source::{self, OTHER_PASSWORD, Transfer},
@@ -39,6 +39,8 @@ pub(super) struct Session {
     pub(super) findings: Arc<Findings>,
     password: Password,
     watch: Mutex<FrontierWatch>,
+    /// Held during retention, which several threads start.
+    retention: Mutex<()>,
 }
 
 /// A base that was just stored.
@@ -76,6 +78,7 @@ impl Session {
             options,
             password,
             findings: Arc::default(),
+            retention: Mutex::default(),
         };
         if !session.archive.has_genesis()? {
             session.save_genesis().await?;
@@ -102,14 +105,27 @@ impl Session {
 
     /// Opens a node's stream of blocks.
     pub(super) async fn blocks(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
-        let path = format!(
-            "/nodes/{node}/blocks?from={from}&cpu_percent={}",
-            self.options.cpu_percent
-        );
-        let mut transfer =
-            Transfer::new(self.registry.get(&path).await?, "the blocks", &self.options);
+        let mut transfer = self.stream(node, &format!("from={from}")).await?;
         transfer.stall_timeout = SILENCE;
         Ok(transfer)
+    }
+
+    /// Opens a node's stream of blocks with their results.
+    pub(super) async fn history(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
+        self.stream(node, &format!("from={from}&receipts=true"))
+            .await
+    }
+
+    async fn stream(&self, node: &NodeId, query: &str) -> anyhow::Result<Transfer> {
+        let path = format!(
+            "/nodes/{node}/blocks?{query}&cpu_percent={}",
+            self.options.cpu_percent
+        );
+        Ok(Transfer::new(
+            self.registry.get(&path).await?,
+            "the blocks",
+            &self.options,
+        ))
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, FrontierWatch> {
@@ -149,7 +165,7 @@ impl Session {
         Ok(has_key)
     }
 
-    /// Stores a base.
+    /// Stores a base. It leaves the older blocks to the packs, unless the nodes are too old for those.
     pub(super) async fn take_base(&self) -> anyhow::Result<NewBase> {
         match Box::pin(self.upload_base()).await {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::PartsTooSmall)) => {
@@ -163,7 +179,10 @@ impl Session {
     }
 
     async fn upload_base(&self) -> anyhow::Result<NewBase> {
-        let options = &self.options;
+        let options = &TakeArgs {
+            state_only: !packing::is_unsupported(self).await,
+            ..self.options.clone()
+        };
         let keep = async |snapshot| {
             let mut snapshot = Transfer::new(snapshot, CHAIN, options);
             let stored = self
@@ -193,16 +212,18 @@ impl Session {
             archive: &self.archive,
             spec: &self.spec,
             line,
+            keep: self.options.keep,
             pace,
         }
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
     pub(super) fn retain(&self, line: &Timelines) {
+        let _alone = self.retention.lock().expect("no holder panics");
         if let Some(Err(error)) = self
             .options
             .keep
-            .map(|keep| self.archive.retain(line, keep, self.spec.origin()))
+            .map(|keep| retain(&self.archive, line, keep))
         {
             output::note(&format!("warning: older backups are kept: {error}"));
         }

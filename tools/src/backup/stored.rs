@@ -19,7 +19,7 @@ use axolotl_client::{
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
-use axolotl_settings::{Role, Sources, Values};
+use axolotl_settings::{Finding, Problem, Role, Sources, Values};
 use axolotl_storage::files::At;
 use clap::Args;
 
@@ -87,6 +87,26 @@ pub fn credentials_fault(values: &Values, sources: &Sources) -> Option<String> {
     Some(format!("{FILE}={}: {}", file.display(), checked.err()?))
 }
 
+/// Returns a warning if a bucket has neither a credentials file nor variables. It is no fault: a service may get those elsewhere.
+pub(crate) fn missing_key(values: &Values, sources: &Sources) -> Option<Finding> {
+    const URL: &str = "BACKUP_URL";
+    let url = values
+        .get(URL)
+        .filter(|_| !values.contains_key("BACKUP_CREDENTIALS_FILE"))?;
+    let BackupUrl::Bucket(bucket) = url.text.parse().ok()? else {
+        return None;
+    };
+    let checked = read_credentials(None, sources).and_then(|found| found.check(&bucket));
+    Some(Finding {
+        name: URL.to_owned(),
+        source: url.source.clone(),
+        problem: Problem::Entry {
+            why: checked.err()?.to_string(),
+        },
+        is_fatal: false,
+    })
+}
+
 pub(super) fn note_retry(error: &ArchiveError) {
     output::note(&format!("warning: {error}; retrying"));
 }
@@ -143,7 +163,7 @@ pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
 
 /// An archive, and what it held when it was opened.
 pub(crate) struct Listed {
-    pub(crate) archive: Archive,
+    pub(crate) archive: Arc<Archive>,
     pub(crate) catalog: Catalog,
     pub(crate) branches: Vec<Branch>,
     /// The objects that were found missing or damaged.
@@ -166,7 +186,7 @@ impl Listed {
             let mut catalog = archive.catalog(&mut lost)?;
             Ok::<_, ArchiveError>(Self {
                 branches: archive.branches(&mut catalog, &mut lost)?,
-                archive,
+                archive: Arc::new(archive),
                 catalog,
                 lost,
             })

@@ -3,6 +3,7 @@
 use std::{path::Path, time::SystemTime};
 
 use anyhow::anyhow;
+use axolotl_archive::SpaceError;
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{Hash, encrypted::DecryptError, registry_api::BackupSummary};
 use axolotl_service::password::Password;
@@ -27,7 +28,7 @@ pub(super) async fn take(
     password: Option<&Password>,
 ) -> anyhow::Result<Outcome> {
     let started = Instant::now();
-    let taken = async {
+    let attempt = async || {
         let attempt = Attempt {
             target: Target::open(directory)?,
             registry,
@@ -35,7 +36,23 @@ pub(super) async fn take(
         };
         attempt.run(password).await
     };
-    let outcome = taken.await;
+    let mut outcome = Box::pin(attempt()).await;
+    let is_full =
+        |error: &anyhow::Error| matches!(error.downcast_ref(), Some(SpaceError::NoSpace { .. }));
+    // Retention is otherwise due only after the backup that does not fit.
+    if let Some(keep) = options
+        .keep
+        .filter(|_| outcome.as_ref().is_err_and(is_full))
+    {
+        let spec = source::spec(registry).await?;
+        let removed = Target::lock(directory)?.make_room(&spec, options.state_only, keep);
+        for path in &removed {
+            output::note(&format!("Removed {} to make room", path.display()));
+        }
+        if !removed.is_empty() {
+            outcome = Box::pin(attempt()).await;
+        }
+    }
     source::report(
         registry,
         options,

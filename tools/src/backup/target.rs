@@ -15,6 +15,7 @@ use anyhow::{anyhow, bail};
 use axolotl_archive::{SpaceError, check_space};
 use axolotl_client::output;
 use axolotl_common::Origin;
+use axolotl_ledger::ChainSpec;
 use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 
 use rustix::fs::{Advice, fadvise};
@@ -38,6 +39,14 @@ pub(super) struct Target {
 impl Target {
     /// Creates and locks the directory, and begins a backup in it.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let target = Self::lock(path)?;
+        check_space(path)?;
+        create_private_dir(target.partial.path())?;
+        Ok(target)
+    }
+
+    /// Creates and locks the directory.
+    pub(super) fn lock(path: &Path) -> anyhow::Result<Self> {
         create_private_dir(path)?;
         let lock_path = path.join(LOCK);
         let mut options = File::options();
@@ -55,8 +64,6 @@ impl Target {
             _lock: lock,
         };
         target.clear_partial()?;
-        check_space(path)?;
-        create_private_dir(target.partial.path())?;
         Ok(target)
     }
 
@@ -144,6 +151,19 @@ impl Target {
             }
         }
         removed
+    }
+
+    /// Applies [`Self::retain`] as if the chain's newest backup of a kind had just been taken.
+    pub(super) fn make_room(
+        &self,
+        spec: &ChainSpec,
+        state_only: bool,
+        keep: NonZeroUsize,
+    ) -> Vec<PathBuf> {
+        let own = backups_in(&self.path, state_only).into_iter();
+        let own = own.filter(|one| one.genesis_hash == spec.chain.genesis);
+        let newest = own.max_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
+        newest.map_or_else(Vec::new, |newest| self.retain(&newest, keep, spec.origin()))
     }
 
     fn remove(&self, path: &Path) -> anyhow::Result<()> {

@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    fs::File,
+    path::PathBuf,
     sync::{
         Arc,
         mpsc::{Receiver, sync_channel},
@@ -9,9 +11,10 @@ use std::{
     thread,
 };
 
-use axolotl_chain::{Replacement, stored::StoredHistory};
+use axolotl_chain::{Replacement, read_snapshot_blocks, stored::StoredHistory};
 use axolotl_client::output;
 use axolotl_common::{BlockRanges, Height, error_chain};
+use axolotl_ledger::ChainSpec;
 use tokio::runtime::Handle;
 
 /// Bytes of the blocks that stay in memory after they were read: several of the chunks that a node fetches from the bottom up.
@@ -20,6 +23,11 @@ const WINDOW_BYTES: usize = 48 << 20;
 /// Reads a snapshot from its start, and hands its blocks to a function until that returns `false`.
 pub(crate) type Stream =
     Arc<dyn Fn(&mut dyn FnMut(Vec<Replacement>) -> bool) -> anyhow::Result<()> + Send + Sync>;
+
+/// Returns the stream of a snapshot file.
+pub(crate) fn file_stream(path: PathBuf, spec: Arc<ChainSpec>) -> Stream {
+    Arc::new(move |take| Ok(read_snapshot_blocks(&spec, &mut File::open(&path)?, take)?))
+}
 
 /// See the [module](self).
 pub(crate) struct SnapshotBlocks {

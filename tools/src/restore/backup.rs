@@ -1,7 +1,7 @@
 //! The backup that a restore reads: an archive, a single one, or a bare snapshot.
 
 use std::{
-    fs,
+    fs::{self, File},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -9,9 +9,12 @@ use std::{
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_archive::{ArchiveError, Branch, Route, compare};
-use axolotl_chain::{Chain, Holdings, Position, Timelines, verify_history};
+use axolotl_chain::{
+    Chain, Holdings, Position, Timelines, older_blocks_in, stored::StoredHistory, verify_history,
+    verify_state,
+};
 use axolotl_client::output::{self, Usage};
-use axolotl_common::{Epoch, Height, KeyPair, registry_backup};
+use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, registry_backup};
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
 use axolotl_service::backup_url::BackupUrl;
@@ -25,6 +28,10 @@ use crate::{
         follow::SEGMENT_INTERVAL,
         single::{CHAIN, CLEAR, GENESIS, REGISTRY},
         stored::{AccessArgs, Listed, plain_directory, single_in, url_of},
+    },
+    history::{
+        archive::ArchivedBlocks,
+        snapshot::{SnapshotBlocks, file_stream},
     },
     snapshot::{genesis_of, read_file},
     up::UpArgs,
@@ -60,7 +67,7 @@ enum Blocks {
     },
 }
 
-/// Verified blocks of a backup.
+/// The blocks of a backup. Those from its base on are verified; the nodes verify the older ones when they fetch them.
 pub(super) struct Span {
     pub(super) holdings: Holdings,
     route: Option<Route>,
@@ -129,12 +136,21 @@ impl Backup {
         }
     }
 
-    /// Verifies a snapshot file.
+    /// Verifies the state in a snapshot file.
     fn of_snapshot(snapshot: &Path, genesis: &Path) -> anyhow::Result<Self> {
         let (_, spec) = genesis_of(genesis)?;
-        let (contents, history) = read_file(snapshot, |file| Ok(verify_history(&spec, file)?))?;
+        let counted = File::open(snapshot).ok().and_then(older_blocks_in);
+        let (older, history) = read_file(snapshot, |file| match counted {
+            Some(older) if older > 0 => Ok((older, verify_state(&spec, file)?)),
+            // The whole file shows what is wrong with its end.
+            _ => {
+                let (contents, history) = verify_history(&spec, file)?;
+                Ok((contents.older_blocks, history))
+            }
+        })?;
+        let oldest = Height(history.height().0.saturating_sub(older));
         let holdings = Box::new(Holdings {
-            oldest_block: contents.oldest_block(),
+            oldest_block: oldest.max(spec.origin().first_block()),
             position: history.position(),
         });
         Ok(Self {
@@ -261,7 +277,10 @@ impl Backup {
                     .for_each(|error| output::note(&format!("warning: {error}")));
                 found.map(|(route, position)| Span {
                     holdings: Holdings {
-                        oldest_block: route.base.holdings.oldest_block,
+                        oldest_block: listed
+                            .catalog
+                            .oldest_block(line, route.base.height())
+                            .unwrap_or(route.base.height()),
                         position,
                     },
                     route: Some(route),
@@ -279,22 +298,56 @@ impl Backup {
         })
     }
 
-    /// Loads a span into a new chain.
-    pub(super) fn load(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
+    /// Returns the blocks that it has of the chain on `line`, unverified.
+    pub(super) fn history(&self, line: &Timelines) -> Box<dyn StoredHistory> {
+        let spec = Arc::clone(&self.spec);
+        match &self.blocks {
+            Blocks::Archive(listed) => Box::new(ArchivedBlocks::new(
+                Arc::clone(&listed.archive),
+                spec,
+                &listed.catalog,
+                line,
+            )),
+            Blocks::Single { snapshot, holdings } => {
+                let Position {
+                    timelines, height, ..
+                } = &holdings.position;
+                let holds = match line.includes(timelines, *height) {
+                    true => BlockRanges::of(holdings.oldest_block, *height),
+                    false => BlockRanges::default(),
+                };
+                Box::new(SnapshotBlocks::new(
+                    file_stream(snapshot.clone(), spec),
+                    holds,
+                ))
+            }
+        }
+    }
+
+    /// Loads the state of a span's base into a new chain.
+    pub(super) fn load_base(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.route) {
             (Blocks::Archive(listed), Some(route)) => {
                 listed
                     .archive
-                    .read_base(&route.base, |snapshot| chain.import_snapshot(snapshot))??;
-                let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
-                bar.wrap_iter(listed.archive.blocks(route))
-                    .try_for_each(|blocks| Ok(chain.replay(&blocks?)?))
+                    .read_base(&route.base, |snapshot| chain.import_state(snapshot))??;
+                Ok(())
             }
             (Blocks::Single { snapshot, .. }, _) => {
-                read_file(snapshot, |file| Ok(chain.import_snapshot(file)?)).map(drop)
+                read_file(snapshot, |file| Ok(chain.import_state(file)?)).map(drop)
             }
             (Blocks::Archive(_), None) => bail!("the blocks are not of this archive"),
         }
+    }
+
+    /// Executes the blocks of a span above its base.
+    pub(super) fn replay(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
+        let (Blocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
+            return Ok(());
+        };
+        let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
+        bar.wrap_iter(listed.archive.blocks(route))
+            .try_for_each(|blocks| Ok(chain.replay(&blocks?)?))
     }
 
     /// Fails if somebody has archived blocks since the backup was opened. Waits long enough for a running archiver to do so.
@@ -312,7 +365,7 @@ impl Backup {
         sleep_until(end).await;
         let ends = listed
             .archive
-            .catalog(&mut Vec::new())
+            .outline()
             .with_context(|| self.url.to_string())?
             .ends();
         ensure!(

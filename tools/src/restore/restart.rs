@@ -8,13 +8,14 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_chain::{Chain, GenesisState, Position, StorageOptions};
 use axolotl_client::output;
-use axolotl_common::{Appointment, PublicKey};
+use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_registry::signing::AuthorityKey;
-use axolotl_registry_server::adopt::{appointment_path, carry_over, read_appointment};
+use axolotl_registry_core::features::history::types::AcceptedLoss;
+use axolotl_registry_server::adopt::{accept_loss, appointment_path, carry_over, read_appointment};
 use axolotl_settings::Role;
 use axolotl_storage::files::{At, copy_text, create_private_dir, write_atomic};
 
-use super::{Restore, settings};
+use super::{Restore, history, settings};
 use crate::{
     backup::single::{CHAIN, GENESIS, REGISTRY},
     snapshot::{
@@ -200,7 +201,15 @@ impl Inputs {
                     StorageOptions::default(),
                     &mut |_| {},
                 )?;
-                backup.load(span, &chain)?;
+                backup.load_base(span, &chain)?;
+                if !restore.starts_chain() {
+                    history::load(
+                        &chain,
+                        &mut *backup.history(&end.timelines),
+                        span.holdings.oldest_block,
+                    )?;
+                }
+                backup.replay(span, &chain)?;
                 while let Some(disk) =
                     disk.filter(|disk| disk.head().height() > chain.head().height())
                 {
@@ -259,7 +268,7 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         epoch: restore.plan.epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
-    site.build(restore.ensure_alone()).await?;
+    let signed = site.build(restore.ensure_alone()).await?;
     if let Some(token) = restore
         .survey
         .registry
@@ -269,18 +278,26 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
     {
         copy_text(&token, &staging.registry().join(ADMIN_TOKEN))?;
     }
-    let Some(old) = restore.survey.stores.first() else {
+    if let Some(old) = restore.survey.stores.first() {
+        // A target that the validators have not reached may have been overridden by a setting since.
+        let is_reached = old
+            .target
+            .is_some_and(|scaled| scaled.target == end.validators.len());
+        carry_over(
+            &staging.registry(),
+            old,
+            is_reached && restore.args.nodes.is_none(),
+        )?;
+    }
+    let Some(Height(floor)) = restore.promised_history().first() else {
         return Ok(());
     };
-    // A target that the validators have not reached may have been overridden by a setting since.
-    let is_reached = old
-        .target
-        .is_some_and(|scaled| scaled.target == end.validators.len());
-    carry_over(
-        &staging.registry(),
-        old,
-        is_reached && restore.args.nodes.is_none(),
-    )
+    // The registry would otherwise take the blocks that the new validators start without for lost.
+    let loss = AcceptedLoss {
+        blocks: BlockRanges::of(spec.origin().first_block(), Height(floor - 1)),
+        restart: signed.record.number,
+    };
+    accept_loss(&staging.registry(), loss)
 }
 
 /// Writes the files with which a chain is restarted on several machines.

@@ -1,16 +1,12 @@
 //! `axolotl snapshot serve`: gives a running chain the old blocks in a data directory or a snapshot.
 
 use std::{
-    fs::File,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_chain::{
-    read_snapshot_blocks,
-    stored::{KeptBlocks, StoredHistory},
-};
+use axolotl_chain::stored::{KeptBlocks, StoredHistory};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{BlockRanges, NodeId, registry_api::HistoryWork, tokens::Token};
 use axolotl_service::http_client::Trust;
@@ -23,7 +19,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     history::{
         self, Reader,
-        snapshot::{SnapshotBlocks, Stream},
+        snapshot::{SnapshotBlocks, file_stream},
     },
     locate::{ChainArgs, Purpose},
 };
@@ -116,9 +112,7 @@ async fn open(
             spawn_blocking(move || KeptBlocks::open(&path, origin)).await??,
         ));
     }
-    let spec = history::spec(registry).await?;
-    let stream: Stream =
-        Arc::new(move |take| Ok(read_snapshot_blocks(&spec, &mut File::open(&path)?, take)?));
+    let stream = file_stream(path, history::spec(registry).await?);
     // Only the end of a snapshot says where its blocks begin.
     let survey = move || {
         let mut holds = BlockRanges::default();

@@ -41,6 +41,8 @@ const MAX_EXITS: usize = 3;
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Code of the warning that the continuous backup fails or is behind.
 const BACKUP_LAGGING: &str = "backup_lagging";
+/// Code of the warning that no running node holds some old blocks.
+const HISTORY_MISSING: &str = "history_missing";
 /// Code of the warning that a restored registry does not heal yet.
 const TAKE_OVER_NEEDED: &str = "take_over_needed";
 
@@ -63,7 +65,7 @@ pub(super) async fn wait(
         for service in [&mut services.gateway, &mut services.registry] {
             follow_restart(home, service, &mut exited)?;
         }
-        let status = async {
+        let mut status = async {
             local::client(&services.registry)?
                 .with_timeout(CALL_TIMEOUT)
                 .status()
@@ -71,7 +73,11 @@ pub(super) async fn wait(
         }
         .await;
         let mut problems = Vec::new();
-        if let Ok(status) = &status {
+        if let Ok(status) = &mut status {
+            // A restore delivers the old blocks next, and reports those that it lacks.
+            status
+                .warnings
+                .retain(|warning| !args.is_restore || warning.code != HISTORY_MISSING);
             for warning in &status.warnings {
                 if let Some(remedy) = advice::for_obstacle(home, warning) {
                     bail!("{} ({}).\n{remedy}", warning.message, warning.code);

@@ -17,7 +17,7 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, BufReader, BufWriter, Read, Write},
+    io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write},
 };
 
 use alloy_primitives::B256;
@@ -254,6 +254,19 @@ impl<R: Read> RecordReader<R> {
         let blocks = blocks.filter(|blocks| !blocks.is_empty());
         blocks.ok_or(SnapshotFileError::Damaged(start))
     }
+}
+
+/// Reads the last record, which has a fixed size.
+pub(super) fn read_end(mut file: impl Read + Seek) -> Option<Counts> {
+    const BYTES: i64 = 4 + 4 + 1 + 4 * 8;
+    let position = file.seek(SeekFrom::End(-BYTES)).ok()?;
+    let mut reader = RecordReader {
+        file: BufReader::new(file),
+        version: VERSION,
+        position,
+        end: None,
+    };
+    reader.expect(Kind::End).ok()
 }
 
 /// Decodes a record, if it is of this kind.

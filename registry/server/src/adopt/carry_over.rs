@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use axolotl_common::NodeId;
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
+    features::history::types::AcceptedLoss,
     stored::{Stored, StoredTarget, Write},
     types::{node::NodeRecord, rights::Standing},
 };
@@ -37,6 +38,16 @@ pub fn carry_over(data_dir: &Path, old: &Stored, keeps_target: bool) -> anyhow::
         }
     }
     Ok(())
+}
+
+/// Records which blocks a restore does not have, in the store that it made. The registry then reports the others as missing until
+/// they are back.
+///
+/// # Errors
+/// When the store cannot be written.
+pub fn accept_loss(data_dir: &Path, loss: AcceptedLoss) -> anyhow::Result<()> {
+    let mut store = Store::open(&store::directory(data_dir))?;
+    Ok(store.write(&Write::AcceptedLoss(loss))?)
 }
 
 fn writes(old: &Stored, new: &Stored, keeps_target: bool) -> Vec<Write> {

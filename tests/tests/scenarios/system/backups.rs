@@ -229,9 +229,10 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
             "refuses the admin token",
         )
         .await?;
+    fs::write(here.join("typo"), "another password\n")?;
     shell
         .refuses(
-            &format!("{admin} --password-file key.pem"),
+            &format!("{admin} --password-file typo"),
             "password is not the one",
         )
         .await?;
@@ -296,7 +297,8 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
         )
         .await?;
     fs::remove_file(disk.0.join(".ballast"))?;
-    ensure!(listed(&disk.0)? == kept);
+    // The lower --keep has made what room it could.
+    ensure!(listed(&disk.0)? == kept[1..]);
 
     fs::rename(here.join("token"), here.join("moved"))?;
     monitoring.fired(&["AxolotlTokenFileInvalid"]).await?;

@@ -47,7 +47,7 @@ async fn figures_are_measured_alone_and_beside_a_baseline() -> anyhow::Result<()
 #[tokio::test]
 async fn figures_are_measured_on_grown_overloaded_and_distant_chains() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let parts = ["grown", "overload", "distant", "backfill"];
+    let parts = ["grown", "overload", "distant", "backfill", "restore"];
     let table = figures(&directory.path().join("samples.jsonl"), &parts).await?;
     for part in parts {
         ensure!(table.contains(&format!("| {part} |")), "{table}");

@@ -382,6 +382,23 @@ Ok(())
 }).await
 }
 
+/// 3108214b started this archive. Block 2 has a transfer of 1 ether, and is now in a pack only.
+#[tokio::test]
+async fn packs_of_format_1_bring_their_receipts_back() -> anyhow::Result<()> {
+    isolation::run(async || {
+        let home = Released(tempfile::tempdir()?);
+        let fixture = binaries::repository().join("tests/formats/packs");
+        std::os::unix::fs::symlink(fixture, home.path().join("fixture"))?;
+        fs::write(home.path().join("pass"), "archive with packs")?;
+        home.shell("cp -rL fixture archive").await?;
+        home.shell("axolotl restore archive --home new --password-file pass --old-site-is-off --accept-data-loss").await?;
+        let receipts = JsonRpc::new(GATEWAY, CALL)?.call("eth_getBlockReceipts", json!(["0x2"])).await?;
+        ensure!(receipts[0]["to"] == "0x000000000000000000000000000000000000dead", "{receipts}");
+        Ok(())
+    })
+    .await
+}
+
 /// Its store is in etcd, node5 is org4's spare, and a new key for org1 waits for the owners.
 #[tokio::test]
 async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_opts_in_and_heals() -> anyhow::Result<()>

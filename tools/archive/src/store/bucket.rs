@@ -25,7 +25,7 @@ use super::{
     failure::Failure,
     wait,
 };
-use crate::{ArchiveError, Base, Credentials, catalog::BASES};
+use crate::{ArchiveError, Base, Credentials, Pack, catalog::BASES};
 
 /// Most parts that S3 takes for one object.
 const MAX_PARTS: usize = 10_000;
@@ -143,7 +143,7 @@ impl S3 {
         e_tag: Option<String>,
     ) -> Result<Body<'_>, ArchiveError> {
         let (path, mut request) = (self.path(name), self.request(name));
-        if name.ends_with(Base::SNAPSHOT) {
+        if name.ends_with(Base::SNAPSHOT) || Pack::parse(name).is_some() {
             request.retry = Retry::Long;
         }
         // A second writer may replace a segment, with other ciphertext.
@@ -277,7 +277,7 @@ impl<'a> Multipart<'a> {
         let mut request = self.bucket.request(self.name);
         request.limit += Duration::from_secs((bytes / MIN_RATE) as u64);
         // That includes the manifest, without which the snapshot is lost.
-        if self.name.starts_with(BASES) {
+        if self.name.starts_with(BASES) || Pack::parse(self.name).is_some() {
             request.retry = Retry::Long;
         }
         request

@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_archive::{Archive, ArchiveError, Catalog, Segment};
 use axolotl_chain::{Timeline, Timelines};
-use axolotl_common::{Hash, Height, Origin};
+use axolotl_common::{Hash, Height};
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -131,11 +131,8 @@ async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_base_outlasts_a_damaged_one_and_stands_in() {
     let fixture = filled();
-    let retain = || {
-        fixture
-            .archive
-            .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
-    };
+    let retain =
+        || axolotl_archive::retain(&fixture.archive, &Timelines::default(), NonZeroUsize::MIN);
     let newest = fixture.catalog().bases[1].name();
     with_each_damage(&fixture, &newest, "key.age", |damage| {
         assert_eq!(retain().is_ok(), damage == Damage::Missing);
@@ -213,4 +210,8 @@ async fn a_wrong_password_chain_or_snapshot_changes_nothing() {
         .put_base(fixture.chain.spec(), &mut &snapshot[..]);
     assert!(stored.unwrap().is_err());
     assert!(files(&fixture.path) == before);
+
+    Archive::create(store(fixture.path.join("rotation-1")), "newer", genesis).unwrap();
+    let error = create("newer", genesis).unwrap_err();
+    assert!(matches!(error, ArchiveError::Rotated(1)), "{error}");
 }

@@ -4,6 +4,7 @@
 
 mod damage;
 mod fixture;
+mod packs;
 mod scrubbing;
 mod simulation;
 #[path = "../../../../node/chain/src/tests/support/mod.rs"]

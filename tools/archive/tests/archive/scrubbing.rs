@@ -6,7 +6,7 @@ use axolotl_archive::{
     ArchiveError, Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError,
 };
 use axolotl_chain::{Timeline, Timelines};
-use axolotl_common::{Hash, Height, Origin};
+use axolotl_common::{Hash, Height};
 
 use crate::{
     damage::{self, Damage::Missing, with_each_damage},
@@ -27,11 +27,12 @@ fn filled() -> Fixture {
     fixture
 }
 
-fn with_scrub<T>(fixture: &Fixture, work: impl FnOnce(&Scrub<'_>) -> T) -> T {
+pub(crate) fn with_scrub<T>(fixture: &Fixture, work: impl FnOnce(&Scrub<'_>) -> T) -> T {
     work(&Scrub {
         archive: &fixture.archive,
         spec: fixture.chain.spec(),
         line: &line(&fixture.chain),
+        keep: None,
         pace: &|_| {},
     })
 }
@@ -139,9 +140,7 @@ async fn a_damaged_base_does_not_count_and_goes_only_when_its_blocks_have_a_copy
             (found.damage, found.lost_from),
             (Damage::Base(base.clone().into()), lost_from)
         );
-        fixture
-            .archive
-            .retain(&Timelines::default(), NonZeroUsize::MIN, Origin::ZERO)
+        axolotl_archive::retain(&fixture.archive, &Timelines::default(), NonZeroUsize::MIN)
             .unwrap();
         assert!(fixture.path.join(bases[0].name()).exists());
     }

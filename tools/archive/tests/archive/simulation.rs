@@ -8,9 +8,9 @@ use std::{
     num::NonZeroUsize,
 };
 
-use axolotl_archive::{Base, Catalog, Expired, Segment};
+use axolotl_archive::{Base, Catalog, Expired, Pack, Segment};
 use axolotl_chain::{Holdings, Position, Timeline, Timelines};
-use axolotl_common::{Epoch, Hash, Height, Origin, origin::MAX_ORIGIN};
+use axolotl_common::{BlockRanges, Epoch, Hash, Height, origin::MAX_ORIGIN};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -22,10 +22,12 @@ enum Mutant {
     None,
     RoutesFromAnyBase,
     RoutesPastBranch,
-    RoutesFromNearestBase,
+    RoutesFromOldestBase,
     RangesSpanGaps,
     ExpiresNothing,
-    IgnoresOrigin,
+    IgnoresPacks,
+    CountsAbandonedPacks,
+    ExpiresBaseOfUnpackedSegments,
     ExpiresBelowPrunedBase,
     ExpiresAcrossGaps,
     ExpiresStraddlingSegments,
@@ -37,7 +39,9 @@ enum Violation {
     AbandonedBlock,
     WorseRoute,
     WrongRanges,
+    WrongHistory,
     OnlyCopyLost,
+    ReceiptsLost,
     KeptPointLost,
     OtherTimelineLost,
     TooMuchKept,
@@ -105,25 +109,57 @@ impl World {
         descends && site.author(height) == self.sites[source].author(height)
     }
 
-    /// Returns each height that can be restored, with the oldest block that can come with it.
-    fn points(&self, site: &Site) -> BTreeMap<u64, Height> {
-        let Catalog { bases, segments } = &self.catalog;
-        let mut points = BTreeMap::<u64, Height>::new();
+    /// Returns each height that can be restored, with the height of the nearest base.
+    fn points(&self, site: &Site) -> BTreeMap<u64, u64> {
+        let Catalog {
+            bases, segments, ..
+        } = &self.catalog;
+        let mut points = BTreeMap::<u64, u64>::new();
         for height in site.first()..=site.head() {
             let is_archived = segments
                 .iter()
                 .any(|segment| site.finds_in(segment, height));
             let replayed = points.get(&(height - 1)).copied().filter(|_| is_archived);
-            let here = bases
+            let is_base = bases
                 .iter()
-                .filter(|base| base.height().0 == height && self.went_through(site, base));
-            let oldest = here
-                .map(|base| base.holdings.oldest_block)
-                .chain(replayed)
-                .min();
-            points.extend(oldest.map(|oldest| (height, oldest)));
+                .any(|base| base.height().0 == height && self.went_through(site, base));
+            points.extend(
+                is_base
+                    .then_some(height)
+                    .or(replayed)
+                    .map(|base| (height, base)),
+            );
         }
         points
+    }
+
+    fn is_packed(&self, site: &Site, height: u64) -> bool {
+        self.catalog
+            .packs
+            .iter()
+            .any(|Pack(pack)| site.finds_in(pack, height))
+    }
+
+    /// Returns the blocks whose receipts are stored, or can be computed.
+    fn receipts(&self, site: &Site) -> BlockRanges {
+        let points = self.points(site);
+        let bases = Vec::from_iter(
+            self.catalog
+                .bases
+                .iter()
+                .filter(|base| self.went_through(site, base)),
+        );
+        let has_receipts = |height: &u64| {
+            points.contains_key(height)
+                || self.is_packed(site, *height)
+                || bases
+                    .iter()
+                    .any(|base| base.blocks().contains(Height(*height)))
+        };
+        (site.first()..=site.head())
+            .filter(has_receipts)
+            .map(Height)
+            .collect()
     }
 
     /// Returns site, first and last block of each object.
@@ -139,6 +175,7 @@ impl World {
             .catalog
             .segments
             .iter()
+            .chain(self.catalog.packs.iter().map(|Pack(pack)| pack))
             .map(|segment| (site_of(segment.hash), segment.first.0, segment.last.0));
         bases.chain(segments).collect()
     }
@@ -191,6 +228,19 @@ impl World {
         self.catalog.segments.push(segment);
     }
 
+    /// Packs any blocks of one timeline, up to the archive's end at most.
+    fn pack(&mut self, index: usize) {
+        let site = &self.sites[index];
+        let Some(end) = self.points(site).into_keys().next_back() else {
+            return;
+        };
+        let first = self.random.random_range(site.first()..=end);
+        let (author, length) = (site.author(first), self.random.random_range(0..30));
+        let last = (first..=end.min(first + length)).rfind(|height| site.author(*height) == author);
+        let pack = self.segment(author.unwrap(), first, last.unwrap());
+        self.catalog.packs.push(Pack(pack));
+    }
+
     fn take_base(&mut self, index: usize, taken: u64, is_pruned: bool) {
         let site = &self.sites[index];
         let position = Position {
@@ -206,10 +256,10 @@ impl World {
             generation: 0,
             ownership: None,
         };
-        let oldest_block = Height(if is_pruned {
-            self.random.random_range(site.first()..=site.head())
-        } else {
-            site.first()
+        let oldest_block = Height(match (is_pruned, self.random.random_bool(0.5)) {
+            (true, true) => site.head(),
+            (true, false) => self.random.random_range(site.first()..=site.head()),
+            (false, _) => site.first(),
         });
         self.catalog.bases.push(Base {
             id: taken.to_string(),
@@ -249,9 +299,19 @@ impl World {
     fn expired(&self, site: usize, keep: usize, floor: u64) -> Expired {
         let mut seen = self.catalog.clone();
         let (line, first) = (&self.sites[site].line, self.sites[site].first());
-        let mut origin = Origin::at(Height(self.sites[site].origin));
         match self.mutant {
-            Mutant::IgnoresOrigin => origin = Origin::ZERO,
+            Mutant::IgnoresPacks => seen.packs.clear(),
+            Mutant::CountsAbandonedPacks => {
+                let later = seen
+                    .packs
+                    .iter()
+                    .filter(|Pack(pack)| pack.last >= line.current().first);
+                let own = later.map(|Pack(pack)| {
+                    Pack(self.segment(site, line.current().first.0.max(first), pack.last.0))
+                });
+                seen.packs.extend(Vec::from_iter(own));
+            }
+            Mutant::ExpiresBaseOfUnpackedSegments => seen.segments.clear(),
             Mutant::ExpiresNothing => seen.bases.clear(),
             Mutant::ExpiresBelowPrunedBase => seen
                 .bases
@@ -268,28 +328,23 @@ impl World {
             }
             _ => {}
         }
-        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap(), origin);
+        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap());
         // The archiver decides on merged segments, which must come to the same.
         let mut merged = seen.clone();
         let mut listed = std::mem::take(&mut merged.segments);
         listed.sort_by_key(|segment| (segment.timeline, segment.last, segment.first));
         listed.into_iter().for_each(|segment| merged.merge(segment));
-        let of_merged = Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap(), origin);
-        let highest = |expired: &Expired| {
-            expired
-                .segments
-                .iter()
-                .map(|one| (one.timeline, one.last))
-                .max()
-        };
+        let mut packs = std::mem::take(&mut merged.packs);
+        packs.sort_by_key(Pack::name);
+        packs.into_iter().for_each(|pack| merged.merge_pack(pack));
         assert_eq!(
-            (&of_merged.bases, highest(&of_merged)),
-            (&expired.bases, highest(&expired))
+            Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap()),
+            expired
         );
-        if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.segments.is_empty() {
-            seen.segments
-                .retain(|segment| site_of(segment.hash) == site && segment.first.0 <= floor);
-            expired.segments = seen.segments;
+        if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.blocks.is_empty() {
+            expired.blocks = expired
+                .blocks
+                .with(&BlockRanges::of(Height(floor), Height(floor + 5)));
         }
         expired
     }
@@ -310,14 +365,17 @@ impl World {
                 world.copies(),
                 world.points(&world.sites[site]).split_off(&floor),
                 of_others,
+                world.receipts(&world.sites[site]),
             )
         };
         let before = observe(self);
         let expired = self.expired(site, keep, floor);
-        let bases = expired.bases.iter().map(Base::name);
-        for name in bases.chain(expired.segments.iter().map(Segment::name)) {
-            self.catalog.remove(&name);
-        }
+        self.catalog
+            .bases
+            .retain(|base| !expired.bases.contains(base));
+        self.catalog.segments.retain(|segment| {
+            site_of(segment.hash) != site || !expired.includes(&segment.blocks())
+        });
         let (after, left) = (observe(self), self.bases(site));
         require(after.0 == before.0, Violation::OnlyCopyLost)?;
         require(
@@ -325,11 +383,16 @@ impl World {
             Violation::KeptPointLost,
         )?;
         require(after.2 == before.2, Violation::OtherTimelineLost)?;
+        require(after.3 == before.3, Violation::ReceiptsLost)?;
         let epoch = |site: usize| self.sites[site].line.current().epoch;
+        let is_covered = |height| {
+            self.is_packed(&self.sites[site], height)
+                || kept
+                    .iter()
+                    .any(|base| base.blocks().contains(Height(height)))
+        };
         let may_keep_more = others.iter().any(|other| epoch(*other) >= epoch(site))
-            || kept
-                .iter()
-                .any(|base| base.holdings.oldest_block.0 > self.sites[site].first());
+            || !(self.sites[site].first()..=floor).all(is_covered);
         require(may_keep_more || left == kept, Violation::TooMuchKept)
     }
 
@@ -340,10 +403,7 @@ impl World {
                 .bases
                 .iter_mut()
                 .for_each(|base| base.holdings.position.timelines = site.line.clone()),
-            Mutant::RoutesFromNearestBase => {
-                let mut bases = self.catalog.bases_of(&site.line).into_iter();
-                seen.bases = Vec::from_iter(bases.rfind(|base| base.height() <= target).cloned());
-            }
+            Mutant::RoutesFromOldestBase => seen.bases.truncate(1),
             _ => {}
         }
         let route = seen.route(&site.line, target);
@@ -370,7 +430,7 @@ impl World {
             .points(site)
             .into_iter()
             .rfind(|(height, _)| *height <= target.0);
-        let found = route.map(|route| (route.end().0, route.base.holdings.oldest_block));
+        let found = route.map(|route| (route.end().0, route.base.height().0));
         require(found == best, Violation::WorseRoute)
     }
 
@@ -423,6 +483,11 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
                 .retain(|_| world.random.random_bool(0.8)),
             3..=5 => world.retain(site)?,
             6..=10 => world.take_base(site, step, is_pruned),
+            11..=13 => world.pack(site),
+            14 => world
+                .catalog
+                .packs
+                .retain(|_| world.random.random_bool(0.8)),
             _ => world.write(site),
         }
         let site = &world.sites[any];
@@ -434,6 +499,10 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
         world.check_route(site, target)?;
         world.check_route(site, Catalog::LATEST)?;
         world.check_ranges(site)?;
+        require(
+            world.catalog.history(&site.line) == world.receipts(site),
+            Violation::WrongHistory,
+        )?;
     }
     Ok(())
 }
@@ -452,9 +521,14 @@ fn the_oracle_catches_each_mutant() {
     for (mutant, violation) in [
         (Mutant::RoutesFromAnyBase, Violation::AbandonedBlock),
         (Mutant::RoutesPastBranch, Violation::AbandonedBlock),
-        (Mutant::RoutesFromNearestBase, Violation::WorseRoute),
+        (Mutant::RoutesFromOldestBase, Violation::WorseRoute),
         (Mutant::RangesSpanGaps, Violation::WrongRanges),
-        (Mutant::IgnoresOrigin, Violation::TooMuchKept),
+        (Mutant::IgnoresPacks, Violation::TooMuchKept),
+        (Mutant::CountsAbandonedPacks, Violation::OnlyCopyLost),
+        (
+            Mutant::ExpiresBaseOfUnpackedSegments,
+            Violation::ReceiptsLost,
+        ),
         (Mutant::ExpiresNothing, Violation::TooMuchKept),
         (Mutant::ExpiresBelowPrunedBase, Violation::OnlyCopyLost),
         (Mutant::ExpiresAcrossGaps, Violation::OnlyCopyLost),

@@ -5,8 +5,7 @@ use std::{fs, num::NonZeroUsize};
 use axolotl_archive::{ArchiveError, FrontierWatch, WriteError};
 use axolotl_chain::{Chain, FollowFault, RawBlock};
 use axolotl_common::{
-    BlockProof, Epoch, EpochRecord, Hash, Height, Origin, membership::RecordKind,
-    recovery::restart_record,
+    BlockProof, Epoch, EpochRecord, Hash, Height, membership::RecordKind, recovery::restart_record,
 };
 use axolotl_ledger::{ExecutedBlock, block::encode_record};
 
@@ -25,7 +24,7 @@ fn decide(chain: &Chain, block: ExecutedBlock) {
 }
 
 /// Restarts a chain at its head, 512 epochs on, and grows it.
-fn restart(chain: &Chain, to: u64) {
+pub(crate) fn restart(chain: &Chain, to: u64) {
     let head = chain.head();
     let base = (head.height(), Hash(head.hash.0));
     let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
@@ -35,7 +34,7 @@ fn restart(chain: &Chain, to: u64) {
 }
 
 /// Makes 13 blocks: 4 carries a planned record, a forced one adopts 6, a recovery follows 8, and a restart follows 10.
-fn grow_through_every_record(chain: &Chain, has_certificate_of_6: bool) {
+pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: bool) {
     let in_force = || chain.head().validators.record_hash();
     grow_by(chain, 3, VOTERS);
     let planned = EpochRecord {
@@ -113,10 +112,7 @@ async fn a_restart_inside_a_segment_keeps_both_timelines() {
     // The old site goes on, and would expire what the new timeline rests on.
     write(&mut stale, old, 10);
     fixture.put_base(old);
-    fixture
-        .archive
-        .retain(&line(old), NonZeroUsize::MIN, Origin::ZERO)
-        .unwrap();
+    axolotl_archive::retain(&fixture.archive, &line(old), NonZeroUsize::MIN).unwrap();
     assert_eq!(fixture.segments(), [(0, 3, 8), (0, 9, 10), (512, 6, 7)]);
     fixture.restore(new, 7);
     fixture.restore(old, 9);
@@ -131,10 +127,7 @@ async fn a_writer_does_not_fetch_expired_blocks_again() {
     grow_by(chain, 6, &[11, 12, 13]);
     write(&mut fixture.writer(chain), chain, 6);
     fixture.put_base(chain);
-    fixture
-        .archive
-        .retain(&line(chain), NonZeroUsize::MIN, Origin::ZERO)
-        .unwrap();
+    axolotl_archive::retain(&fixture.archive, &line(chain), NonZeroUsize::MIN).unwrap();
     assert!(fixture.segments().is_empty());
     // The last base but one is now the parent timeline's.
     assert_eq!(fixture.writer(chain).begin_stream(), Height(6));

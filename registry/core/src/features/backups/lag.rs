@@ -18,6 +18,7 @@ pub(crate) struct ArchiveLag {
     /// A time, and the lag at that time; `None` without a continuous backup.
     measured: Option<(Now, Duration)>,
     height: Option<Height>,
+    oldest_block: Option<Height>,
     verified: Option<VerifiedBlock>,
     /// Whether blocks that were archived cannot be restored.
     has_loss: bool,
@@ -51,6 +52,7 @@ impl ArchiveLag {
             let lag = known.map_or(age, |known| known.min(age));
             self.measured = Some((at.now, lag));
             self.height = Some(block.height);
+            self.oldest_block = progress.oldest_block;
             self.verified = progress.verified;
         }
         self.has_loss = progress.lost_from.is_some();
@@ -70,6 +72,7 @@ impl ArchiveLag {
     pub(crate) fn shown(&self, now: Now) -> Option<ArchiveStatus> {
         Some(ArchiveStatus {
             height: self.height,
+            oldest_block: self.height.and(self.oldest_block),
             lag_seconds: self.lag(now)?.as_secs(),
             verified: self.verified.clone(),
             failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),

@@ -12,12 +12,18 @@ use std::{
 use anyhow::ensure;
 use axolotl_tests::{
     Dice,
+    cluster::START,
+    load,
     s3::{KEY_IDS, S3Server},
 };
 
 use self::proxy::{Fault, MESSAGE, Proxy};
 use super::{
-    CONSENTS, Shell, buckets::add_ballast, check_history, client, history, lose_site, voters,
+    CONSENTS, Shell,
+    buckets::{add_ballast, write_heavy_template},
+    check_history, client, history, lose_site,
+    packs::write_history,
+    voters,
 };
 
 const SECRETS: &str = "--password-file pass --credentials-file s3.env";
@@ -75,6 +81,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         ("PUT", "partNumber=1", Fault::Reset),
         ("PUT", "partNumber=2", EXPIRED),
         ("POST", "uploadId=", Fault::Reset),
+        ("PUT", "/packs/", Fault::Reset),
     ];
     let weather = Arc::new(Mutex::new(Weather {
         dice: Dice::new("bad buckets"),
@@ -93,6 +100,9 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
             "--nodes 1",
         )
         .await?;
+    let old = write_history(&gateway).await?;
+    // Only after the first base does all the ballast go into one pack, of several parts.
+    shell.archived(old.last).await?;
     add_ballast(&gateway).await?;
     shell.run(&format!("backup {url} {SECRETS}")).await?;
     let last = shell.archive_transfer(&gateway).await?.block_number;
@@ -103,11 +113,14 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         ("GET", ".snapshot.age", Fault::Stall),
         ("GET", "range: bytes=", EXPIRED),
         ("GET", "range: bytes=", Fault::Reset),
+        ("GET", "/packs/", Fault::Reset),
+        ("GET", "/packs/", THROTTLED),
     ]);
     shell
         .run(&format!("restore {url} {SECRETS} {CONSENTS}"))
         .await?;
     check_history(&client(&voters(&shell, 1, &[]).await?[0])?, &expected).await?;
+    old.check(&gateway).await?;
     let unused = weather.lock().unwrap().script.clone();
     ensure!(unused.is_empty(), "no request met {unused:?}");
     shell.run("down").await?;
@@ -155,14 +168,17 @@ async fn a_base_outlasts_an_outage_at_which_its_node_would_close_an_unread_strea
     const OUTAGE: Duration = Duration::from_secs(35);
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);
     fs::write(shell.path("s3.env"), s3.credentials())?;
-    let gateway = shell.up("", "--nodes 1").await?;
     // More than a part and the buffers of the sockets hold.
-    for _ in 0..5 {
-        add_ballast(&gateway).await?;
-    }
+    write_heavy_template(&shell, "heavy.json", 5).await?;
+    load::transact(
+        &shell.up("", "--nodes 1 --genesis heavy.json").await?,
+        0,
+        START,
+    )
+    .await?;
     let (proxy, mut started) = (Proxy::start(&s3).await?, None);
     proxy.set(move |head| {
-        (head.contains("partNumber=")
+        (head.contains(".snapshot.age?partNumber=")
             && started.get_or_insert_with(Instant::now).elapsed() < OUTAGE)
             .then_some(THROTTLED)
     });

@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener};
 
-use alloy_primitives::TxKind;
+use alloy_primitives::{Bytes, TxKind};
 use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_tests::{
@@ -11,7 +11,7 @@ use axolotl_tests::{
     isolation,
     s3::{BUCKET, S3Server, SECRET},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{CONSENTS, Shell, check_no_chain, lose_site, number, unpack};
 
@@ -32,8 +32,29 @@ pub(super) async fn add_ballast(gateway: &JsonRpc) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Writes a genesis template whose contracts have so many times the ballast, in code that does not compress.
+pub(super) async fn write_heavy_template(
+    shell: &Shell,
+    name: &str,
+    times: u64,
+) -> anyhow::Result<()> {
+    const CODE_BYTES: u64 = 24_000;
+    let template = shell.run("genesis template --chain-id 7777 --dev").await?;
+    let (mut template, mut dice) = (
+        serde_json::from_str::<Value>(&template)?,
+        Dice::new("ballast"),
+    );
+    for number in 0..times * BALLAST_BYTES / CODE_BYTES {
+        let words = (0..CODE_BYTES / 8).map(|_| dice.below(u64::MAX));
+        // The first byte is STOP, since some others are refused there.
+        let code = Bytes::from_iter([0].into_iter().chain(words.flat_map(u64::to_le_bytes)));
+        template["alloc"][format!("0xba{number:038x}")] = json!({ "balance": "0x0", "code": code });
+    }
+    Ok(fs::write(shell.path(name), template.to_string())?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_of_several_parts_is_read_back_with_the_right_secrets_only() -> anyhow::Result<()> {
+async fn a_pack_of_several_parts_is_read_back_with_the_right_secrets_only() -> anyhow::Result<()> {
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);
     fs::write(shell.path("s3.env"), s3.credentials())?;
     fs::write(
@@ -48,7 +69,10 @@ async fn a_base_of_several_parts_is_read_back_with_the_right_secrets_only() -> a
         s3.url()
     );
     let base = shell.json(&format!("backup {archive}")).await?;
-    ensure!(number(&base, "bytes")? > BALLAST_BYTES, "{base}");
+    ensure!(
+        number(&base, "bytes")? < BALLAST_BYTES / 10 && base["oldest_block"] == 1,
+        "{base}"
+    );
     let height = format!("{:#x}", number(&base, "height")?);
     let block = gateway
         .call("eth_getBlockByNumber", json!([height, false]))

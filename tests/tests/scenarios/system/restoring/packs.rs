@@ -1,0 +1,250 @@
+//! History is stored once, and follows the start of a restored chain.
+
+use std::{fs, path::PathBuf, process::Stdio};
+
+use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_tests::{
+    Dice, cluster::START, load, monitoring::Monitoring, old_history::OldHistory, wait,
+};
+use serde_json::json;
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    time::timeout,
+};
+
+use super::{
+    COMMAND, CONSENTS, RESTORE, Shell, TO_DIRECTORY,
+    bad_archives::{files_in, heights_of},
+    lose_site,
+};
+use crate::system::tmpfs::Tmpfs;
+
+const BLOCKS: u64 = 20;
+const VERIFY: &str = "backup verify archive --password-file pass";
+
+pub(super) async fn write_history(node: &JsonRpc) -> anyhow::Result<OldHistory> {
+    OldHistory::write(node, &Account::dev(3), BLOCKS).await
+}
+
+/// Returns the files below a directory of the archive that hold a block.
+fn holding(shell: &Shell, directory: &str, height: u64) -> anyhow::Result<Vec<PathBuf>> {
+    let files = files_in(&shell.path("archive").join(directory))?.into_keys();
+    Ok(files
+        .filter(|file| heights_of(file).is_some_and(|heights| heights.contains(&height)))
+        .collect())
+}
+
+/// Waits until packs hold every block up to `last`.
+async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
+    wait::until("the packs", COMMAND, async || {
+        for height in 1..=last {
+            ensure!(
+                !holding(shell, "packs", height)?.is_empty(),
+                "block {height} has none"
+            );
+        }
+        let archive = shell.status().await?.archive.context("no archive")?;
+        ensure!(
+            archive.oldest_block.is_some_and(|oldest| oldest.0 == 1),
+            "{archive:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// Kills a restore as soon as it says that the chain takes transactions. Checks that it does, and that the status shows what is missing.
+async fn interrupt(shell: &Shell, restore: &str, gateway: &JsonRpc) -> anyhow::Result<()> {
+    let mut command = shell.command(&format!("BACKFILL_RATE=2 {restore} {CONSENTS}"))?;
+    let mut child = command.stderr(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(child.stderr.as_mut().context("no output")?).lines();
+    loop {
+        let line = timeout(COMMAND, lines.next_line())
+            .await??
+            .context("the restore has ended")?;
+        println!("{line}");
+        if line.starts_with("The chain takes transactions") {
+            break;
+        }
+    }
+    child.kill().await?;
+    let (passes, report, notes) = shell.output("status --check").await?;
+    ensure!(!passes && (report + &notes).contains("no running node"));
+    gateway.call("eth_gasPrice", json!([])).await?;
+    gateway
+        .call("eth_feeHistory", json!(["0x14", "latest", [50]]))
+        .await?;
+    load::transact(gateway, 0, START).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn packs_are_repaired_and_bring_history_back_across_two_restores() -> anyhow::Result<()> {
+    let (shell, mut dice) = (Shell::new()?, Dice::new("packs"));
+    let settings = format!("{TO_DIRECTORY} BACKUP_EVERY=3s BACKUP_KEEP=1");
+    let gateway = shell.up(&settings, "--nodes 1").await?;
+    let history = write_history(&gateway).await?;
+    packed(&shell, history.last).await?;
+    wait::until("the old segments to expire", COMMAND, async || {
+        ensure!(holding(&shell, "blocks", history.last)?.is_empty());
+        Ok(())
+    })
+    .await?;
+
+    lose_site(&shell).await?;
+    shell.run(&format!("{RESTORE} {CONSENTS}")).await?;
+    history.check(&gateway).await?;
+
+    // The new timeline repairs its parent's packs.
+    for is_deleted in [true, false] {
+        let height = dice.pick(&Vec::from_iter(1..=history.last));
+        for pack in holding(&shell, "packs", height)? {
+            match is_deleted {
+                true => fs::remove_file(pack)?,
+                false => fs::write(pack, "rotten")?,
+            }
+        }
+        wait::until("the repair", COMMAND, async || {
+            let sizes = holding(&shell, "packs", height)?
+                .into_iter()
+                .map(fs::metadata);
+            ensure!(sizes.flatten().any(|pack| pack.len() > 100));
+            Ok(())
+        })
+        .await?;
+    }
+    packed(&shell, shell.archive_transfer(&gateway).await?.block_number).await?;
+
+    lose_site(&shell).await?;
+    interrupt(&shell, RESTORE, &gateway).await?;
+    shell.run("down").await?;
+    shell.run("BACKFILL_RATE=1000 up --detach").await?;
+    wait::until("the archiver to serve the history", COMMAND, async || {
+        history.check(&gateway).await
+    })
+    .await?;
+    shell.run("down").await?;
+    let listed = shell
+        .json("backup list archive --password-file pass")
+        .await?;
+    let timelines = listed["timelines"].as_array().context("no timelines")?;
+    ensure!(
+        timelines.len() == 3 && timelines.iter().all(|one| one["oldest_block"] == 1),
+        "{listed}"
+    );
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_restore_finishes_the_history_of_a_single_backup() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let gateway = shell.up("", "--nodes 1").await?;
+    let history = write_history(&gateway).await?;
+    shell.run("backup backups").await?;
+    lose_site(&shell).await?;
+    let restore = "restore backups --password-file pass";
+    interrupt(&shell, restore, &gateway).await?;
+    shell.run(restore).await?;
+    history.check(&gateway).await?;
+    shell.run("status --check").await?;
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_archive_of_an_old_chain_gets_its_history_and_unpacks_it() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let history = write_history(&shell.up("", "--nodes 1").await?).await?;
+    shell.run("down").await?;
+    shell.up(TO_DIRECTORY, "").await?;
+    packed(&shell, history.last).await?;
+    lose_site(&shell).await?;
+    fs::write(
+        shell.path("site.toml"),
+        "backup_url = 'archive'\nbackup_password_file = 'pass'\n",
+    )?;
+    shell.run("backup verify --config site.toml").await?;
+    let snapshot = super::unpack(&shell, RESTORE).await?;
+    let [height, older] = ["height", "older_blocks"].map(|field| super::number(&snapshot, field));
+    ensure!(older? + 1 == height?, "{snapshot}");
+
+    for pack in holding(&shell, "packs", 1)? {
+        fs::write(pack, "rotten")?;
+    }
+    shell.refuses(VERIFY, "is damaged").await?;
+    shell
+        .refuses(
+            &format!("{RESTORE} {CONSENTS}"),
+            "the chain runs, but lacks older blocks",
+        )
+        .await?;
+    ensure!(!shell.output("status --check").await?.0);
+    let monitoring = Monitoring::of_registry(&shell.0.registry_url(), 1).await?;
+    monitoring.fired(&["AxolotlHistoryMissing"]).await?;
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_over_works_among_leftovers_and_fails_among_old_objects() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
+    for _ in 0..2 {
+        shell.archive_transfer(&gateway).await?;
+    }
+    let archive = shell.path("archive");
+    // What an archiver writes into an emptied bucket stays.
+    shell.run("down").await?;
+    fs::remove_file(archive.join("genesis.age"))?;
+    fs::remove_dir_all(archive.join("bases"))?;
+    fs::remove_file(archive.join("key.age"))?;
+    shell.up(TO_DIRECTORY, "").await?;
+    shell.backup_fails("was here, and is gone").await?;
+    shell.run("backup start-over").await?;
+    shell.archive_transfer(&gateway).await?;
+
+    fs::remove_file(archive.join("key.age"))?;
+    shell.backup_fails("key.age is missing").await?;
+    shell
+        .refuses("backup start-over", "move the archive's other objects away")
+        .await?;
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_makes_room_for_a_single_backup_and_weak_secrets_are_named() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let disk = Tmpfs::mount(shell.path("backups"), "1m")?;
+    load::transact(&shell.up("", "--nodes 1").await?, 0, START).await?;
+    for _ in 0..8 {
+        shell.run("backup backups").await?;
+    }
+    ensure!(fs::write(disk.0.join("ballast"), vec![1; 2 << 20]).is_err());
+    shell
+        .refuses("backup backups", "the disk is nearly full")
+        .await?;
+    shell.run("backup backups --keep 1").await?;
+    ensure!(
+        shell.json("backup list backups").await?["backups"]
+            .as_array()
+            .map(Vec::len)
+            == Some(1)
+    );
+
+    fs::write(shell.path("pem"), "-----BEGIN PRIVATE KEY-----\nsecret\n")?;
+    shell
+        .refuses("backup other --password-file pem", "a PEM heading")
+        .await?;
+    shell.run("down").await?;
+    let check = "BACKUP_PASSWORD_FILE=pass BACKUP_URL=s3://bucket/chain config check";
+    ensure!(
+        shell
+            .output(check)
+            .await?
+            .2
+            .contains("the credentials lack AWS_ACCESS_KEY_ID")
+    );
+    drop(disk);
+    shell.0.finish().await
+}

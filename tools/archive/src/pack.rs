@@ -1,0 +1,211 @@
+//! Writes and reads packs, the archive's one lasting copy of history.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use axolotl_chain::{BlockResults, History, Position, RawBlock, Replacement, Timelines};
+use axolotl_common::{BlockProof, BlockRanges, Height};
+use axolotl_ledger::ChainSpec;
+
+use crate::{
+    Archive, ArchiveError, Pack, Segment, WriteError, catalog::PACKS, compare, writer::position_on,
+};
+
+const VERSION: u8 = 1;
+/// A pack ends with the block that takes it to so many bytes. Writers and readers hold whole packs in memory.
+const PACK_BYTES: usize = 16 << 20;
+
+/// An encoded block, its proof and its results.
+type Entry = (Vec<u8>, BlockProof, BlockResults);
+
+/// Turns a node's stream of blocks with their results into packs. It verifies certificates and receipts, so that the archive's key
+/// vouches for them afterwards.
+pub struct PackWriter<'a> {
+    archive: &'a Archive,
+    line: &'a Timelines,
+    history: History,
+    /// The blocks that are still to come.
+    wanted: RangeInclusive<Height>,
+    /// The damaged pack that it writes again, under the same name.
+    replaces: Option<Pack>,
+    pending: Vec<Entry>,
+    pending_bytes: usize,
+    /// The last pending block.
+    position: Option<Position>,
+    written: Vec<Pack>,
+}
+
+impl<'a> PackWriter<'a> {
+    /// Returns a writer for some blocks of the chain on `line`.
+    pub fn new(
+        archive: &'a Archive,
+        spec: Arc<ChainSpec>,
+        line: &'a Timelines,
+        wanted: RangeInclusive<Height>,
+    ) -> Self {
+        Self {
+            archive,
+            line,
+            history: History::new(spec),
+            wanted,
+            replaces: None,
+            pending: Vec::new(),
+            pending_bytes: 0,
+            position: None,
+            written: Vec::new(),
+        }
+    }
+
+    /// Returns a writer that replaces a damaged pack. One that reaches beyond the end of its timeline is left in place, and gets a
+    /// shorter one beside it.
+    pub fn replacing(
+        archive: &'a Archive,
+        spec: Arc<ChainSpec>,
+        line: &'a Timelines,
+        pack: Pack,
+    ) -> Self {
+        let last = pack.blocks_on(line).last().unwrap_or_default();
+        Self {
+            replaces: Some(pack),
+            ..Self::new(archive, spec, line, pack.0.first..=last)
+        }
+    }
+
+    /// Returns the height from which to ask for the stream.
+    pub fn first(&self) -> Height {
+        *self.wanted.start()
+    }
+
+    /// Whether every block is stored.
+    pub fn is_done(&self) -> bool {
+        self.wanted.is_empty() && self.pending.is_empty()
+    }
+
+    /// Takes the next block of the stream. Those with which it opens have no results.
+    ///
+    /// # Errors
+    /// When the stream must end. The blocks so far can still be stored.
+    pub fn take(
+        &mut self,
+        block: RawBlock,
+        results: Option<BlockResults>,
+    ) -> Result<(), WriteError> {
+        let (height, next) = (block.proof.height(), self.first());
+        let Some(results) = results.filter(|_| height >= next) else {
+            return Ok(self.history.follow(&block)?);
+        };
+        // The node may have pruned the first ones since it was chosen.
+        let may_skip = self.replaces.is_none() && self.pending.is_empty();
+        if !self.wanted.contains(&height) || (height > next && !may_skip) {
+            return Err(WriteError::Gap(next));
+        }
+        self.history
+            .follow_with_receipts(&block, &results.receipts)?;
+        let position = position_on(self.line, &self.history)?;
+        if self.line.at(height) != self.line.at(Height(height.0 - 1)) {
+            self.flush()?;
+        }
+        self.pending_bytes += block.size() + results.size();
+        self.pending
+            .push((block.block.into(), block.proof, results));
+        (self.position, self.wanted) = (Some(position), height.next()..=*self.wanted.end());
+        if self.wanted.is_empty() || (self.pending_bytes >= PACK_BYTES && self.replaces.is_none()) {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), ArchiveError> {
+        let Some((position, (_, first, _))) = self.position.as_ref().zip(self.pending.first())
+        else {
+            return Ok(());
+        };
+        let pack = Pack(Segment {
+            timeline: position.timelines.current().into(),
+            first: first.height(),
+            last: position.height,
+            hash: position.hash,
+        });
+        // Retention would take a pack of another branch for a copy of the true blocks.
+        compare(self.archive, position)?;
+        if self
+            .replaces
+            .is_some_and(|old| old.0.last == pack.0.last && old != pack)
+        {
+            return Err(ArchiveError::Forked(position.height));
+        }
+        self.archive
+            .remove_unfinished(&format!("{PACKS}/{}", pack.0.timeline));
+        let content = (VERSION, &self.pending);
+        let bytes = borsh::to_vec(&content).expect("writing to a Vec does not fail");
+        self.archive.write_all(&pack.name(), &bytes)?;
+        (self.pending, self.pending_bytes) = (Vec::new(), 0);
+        self.written.push(pack);
+        Ok(())
+    }
+
+    /// Stores the blocks of a stream that ended early, and returns all packs that were written.
+    ///
+    /// # Errors
+    /// When the storage fails, or the archive holds other blocks.
+    pub fn finish(mut self) -> Result<Vec<Pack>, ArchiveError> {
+        self.flush()?;
+        Ok(self.written)
+    }
+}
+
+/// Reads the blocks of a pack, ascending.
+///
+/// # Errors
+/// When it is missing or damaged, or the storage fails.
+pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<Replacement>, ArchiveError> {
+    let (name, Pack(named)) = (pack.name(), pack);
+    let bytes = archive.read_all(archive.store.download(&name)?)?;
+    let is_named = |entries: &Vec<Entry>| {
+        let proofs = || entries.iter().map(|(_, proof, _)| proof);
+        proofs()
+            .map(|proof| proof.height().0)
+            .eq(named.first.0..=named.last.0)
+            && proofs().next_back().and_then(BlockProof::block) == Some(named.hash)
+    };
+    let entries = bytes
+        .strip_prefix(&[VERSION])
+        .and_then(|content| borsh::from_slice(content).ok());
+    let entries = entries
+        .filter(is_named)
+        .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))?;
+    let block = |(block, proof, results): Entry| Replacement {
+        block: block.into(),
+        proof,
+        receipts: Some(results.receipts.into()),
+        failures: results.failures,
+    };
+    Ok(entries.into_iter().map(block).collect())
+}
+
+/// Reads the packs that hold any of these blocks of a chain, and returns the blocks of those that are intact.
+///
+/// # Errors
+/// When the storage fails.
+pub fn intact_packs(
+    archive: &Archive,
+    line: &Timelines,
+    blocks: &BlockRanges,
+) -> Result<BlockRanges, ArchiveError> {
+    let mut intact = BlockRanges::default();
+    for pack in blocks
+        .first()
+        .into_iter()
+        .flat_map(|first| archive.packs(line, first))
+    {
+        let pack = pack?;
+        let held = pack.blocks_on(line);
+        if held.within(blocks).without(&intact).is_empty() {
+            continue;
+        }
+        match read_pack(archive, &pack) {
+            Err(error) if error.lost_object().is_some() => {}
+            read => intact = read.map(|_| intact.with(&held))?,
+        }
+    }
+    Ok(intact)
+}

@@ -1,0 +1,254 @@
+//! History is written once, in packs, and nothing expires that they do not hold.
+
+use std::{fs, num::NonZeroUsize};
+
+use axolotl_archive::{
+    Archive, ArchiveError, Base, Damage, Pack, PackWriter, WriteError, read_pack, retain,
+};
+use axolotl_chain::{BlockFeed, BlockResults, Chain, FollowFault, Frame, RawBlock};
+use axolotl_common::{BlockRanges, Height};
+
+use crate::{
+    damage::{Damage::Missing, with_each_damage},
+    fixture::{Fixture, PASSWORD, VOTERS, line, store, write},
+    scrubbing::with_scrub,
+    support::recovery::grow_by,
+    writing::{grow_through_every_record, restart},
+};
+
+/// Returns what a node streams with receipts, up to its head.
+fn history(chain: &Chain, from: Height) -> Vec<(RawBlock, Option<BlockResults>)> {
+    let (mut feed, mut all) = (
+        BlockFeed::new(chain.clone(), from).with_results(true),
+        Vec::new(),
+    );
+    while !feed.is_at_head() {
+        let bytes = feed.next_frame().unwrap();
+        let stream = &mut &bytes[..];
+        let blocks = Frame::read(stream).unwrap().unwrap().blocks;
+        let mut results = BlockResults::read(stream).unwrap().unwrap().into_iter();
+        all.extend(
+            blocks
+                .into_iter()
+                .map(|block| (block.into(), results.next())),
+        );
+    }
+    all
+}
+
+fn fill(mut writer: PackWriter<'_>, chain: &Chain) -> Vec<Pack> {
+    for (block, results) in history(chain, writer.first()) {
+        if !writer.is_done() {
+            writer.take(block, results).unwrap();
+        }
+    }
+    writer.finish().unwrap()
+}
+
+fn pack(fixture: &Fixture, chain: &Chain, first: u64, last: u64) -> Vec<Pack> {
+    let (line, wanted) = (line(chain), Height(first)..=Height(last));
+    fill(
+        PackWriter::new(&fixture.archive, chain.spec().clone(), &line, wanted),
+        chain,
+    )
+}
+
+fn put_state(fixture: &Fixture) -> Base {
+    let (chain, mut snapshot) = (&fixture.chain, Vec::<u8>::new());
+    chain.close().unwrap();
+    chain.stream_snapshot(&mut snapshot, false).unwrap();
+    let stored = fixture.archive.put_base(chain.spec(), &mut &snapshot[..]);
+    stored.unwrap().unwrap().0
+}
+
+/// Checks that packs hold these blocks as the chain does.
+fn check(fixture: &Fixture, chain: &Chain, packs: &[Pack]) {
+    for block in packs
+        .iter()
+        .flat_map(|pack| read_pack(&fixture.archive, pack).unwrap())
+    {
+        assert_eq!(
+            chain.replacement(block.proof.height()).unwrap(),
+            Some(block)
+        );
+    }
+}
+
+/// Keeps one base, and returns the heights of the bases and the number of segments that are left.
+fn expire(fixture: &Fixture) -> (Vec<u64>, usize) {
+    retain(&fixture.archive, &line(&fixture.chain), NonZeroUsize::MIN).unwrap();
+    let catalog = fixture.catalog();
+    (
+        catalog.bases.iter().map(|base| base.height().0).collect(),
+        catalog.segments.len(),
+    )
+}
+
+/// Returns an archive with a full base at block 2, states at 6 and 10, and segments of two blocks between them.
+fn upgraded() -> Fixture {
+    let fixture = Fixture::new(2);
+    for to in [4, 6, 8, 10] {
+        grow_by(&fixture.chain, to, VOTERS);
+        write(&mut fixture.writer(&fixture.chain), &fixture.chain, to);
+        if to % 4 == 2 {
+            put_state(&fixture);
+        }
+    }
+    fixture
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bases_and_segments_expire_only_as_far_as_packs_hold_their_blocks() {
+    let fixture = upgraded();
+    let chain = &fixture.chain;
+    assert_eq!(expire(&fixture), (vec![2, 10], 4));
+    pack(&fixture, chain, 7, 10);
+    assert_eq!(expire(&fixture), (vec![2, 10], 2));
+    pack(&fixture, chain, 2, 6);
+    assert_eq!(expire(&fixture), (vec![2, 10], 0), "block 1 has one copy");
+    pack(&fixture, chain, 1, 1);
+    assert_eq!(expire(&fixture), (vec![10], 0));
+    let catalog = fixture.catalog();
+    assert_eq!(
+        catalog.history(&line(chain)),
+        BlockRanges::of(Height(1), Height(10))
+    );
+    check(&fixture, chain, &catalog.packs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_pack_lets_nothing_expire_and_is_written_again() {
+    let fixture = upgraded();
+    let (chain, line) = (&fixture.chain, line(&fixture.chain));
+    let [lost, other] =
+        [(1, 9), (10, 10)].map(|(first, last)| pack(&fixture, chain, first, last)[0]);
+    let scrub = || {
+        let mut found = Vec::new();
+        with_scrub(&fixture, |scrub| {
+            scrub.packs(Height(0), &mut |one| found.push(one.damage))
+        })
+        .unwrap();
+        found
+    };
+    with_each_damage(&fixture, &lost.name(), &other.name(), |damage| {
+        assert_eq!(expire(&fixture), (vec![2, 10], 4));
+        assert_eq!(
+            scrub(),
+            Vec::from_iter((damage != Missing).then_some(Damage::Pack(lost)))
+        );
+        let writer = PackWriter::replacing(&fixture.archive, chain.spec().clone(), &line, lost);
+        assert_eq!((fill(writer, chain), scrub()), (vec![lost], vec![]));
+    });
+    assert_eq!(expire(&fixture), (vec![10], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pack_ends_with_its_timeline() {
+    let fixture = Fixture::new(2);
+    let chain = &fixture.chain;
+    grow_through_every_record(chain, false);
+    let packs = pack(&fixture, chain, 1, 13);
+    let spans = packs
+        .iter()
+        .map(|Pack(pack)| (pack.timeline.epoch.0, pack.first.0, pack.last.0));
+    assert_eq!(
+        Vec::from_iter(spans),
+        [(0, 1, 5), (5, 6, 10), (519, 11, 13)]
+    );
+    check(&fixture, chain, &packs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timeline_shares_and_repairs_its_parents_packs_up_to_its_branch() {
+    let fixture = Fixture::new(10);
+    let old = &fixture.chain;
+    write(&mut fixture.writer(old), old, 10);
+    let shared = pack(&fixture, old, 1, 10)[0];
+    let new = &fixture.restore(old, 5);
+    restart(new, 7);
+    let line = line(new);
+    assert_eq!(
+        fixture.catalog().packed(&line),
+        BlockRanges::of(Height(1), Height(5))
+    );
+
+    fs::write(fixture.path.join(shared.name()), "rotten").unwrap();
+    let scrub = axolotl_archive::Scrub {
+        archive: &fixture.archive,
+        spec: new.spec(),
+        line: &line,
+        keep: None,
+        pace: &|_| {},
+    };
+    assert!(scrub.check(&Damage::Pack(shared)).unwrap().is_some());
+    let packs = fill(
+        PackWriter::replacing(&fixture.archive, new.spec().clone(), &line, shared),
+        new,
+    );
+    assert!(scrub.check(&Damage::Pack(shared)).unwrap().is_none());
+    check(&fixture, new, &packs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_receipts_are_not_packed() {
+    let fixture = Fixture::new(4);
+    let (chain, line) = (&fixture.chain, line(&fixture.chain));
+    let blocks = history(chain, Height(3));
+    let mut writer = PackWriter::new(
+        &fixture.archive,
+        chain.spec().clone(),
+        &line,
+        Height(3)..=Height(4),
+    );
+    let mut altered = blocks[0].1.clone().unwrap();
+    altered.receipts.pop().expect("the block has receipts");
+    for receipts in [altered.receipts, Vec::new()] {
+        let error = writer
+            .take(
+                blocks[0].0.clone(),
+                Some(BlockResults {
+                    receipts,
+                    failures: None,
+                }),
+            )
+            .unwrap_err();
+        assert!(
+            matches!(
+                error,
+                WriteError::Unproven(FollowFault::OtherReceipts(Height(3)))
+            ),
+            "{error}"
+        );
+    }
+    assert_eq!(writer.finish().unwrap(), []);
+}
+
+#[test]
+fn a_stream_of_an_earlier_release_has_no_results() {
+    for is_at_head in [false, true] {
+        let frame = Frame {
+            is_at_head,
+            blocks: Vec::new(),
+        }
+        .encode();
+        assert_eq!(BlockResults::read(&mut &frame[..]).unwrap(), None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leftover_segments_and_packs_do_not_keep_a_new_archive_out() {
+    let fixture = upgraded();
+    pack(&fixture, &fixture.chain, 1, 10);
+    let create = || {
+        Archive::create(
+            store(fixture.path.clone()),
+            PASSWORD,
+            fixture.archive.genesis(),
+        )
+        .map(drop)
+    };
+    fs::remove_file(fixture.path.join("key.age")).unwrap();
+    assert!(matches!(create(), Err(ArchiveError::Missing { .. })));
+    fs::remove_dir_all(fixture.path.join("bases")).unwrap();
+    create().unwrap();
+}

@@ -1,0 +1,215 @@
+//! Copies history from the nodes into packs: the newest first, so that each step extends what a restore brings back.
+
+use std::ops::RangeInclusive;
+
+use anyhow::{Context, bail};
+use axolotl_archive::{ArchiveError, Catalog, Pack, PackWriter, WriteError};
+use axolotl_chain::{BlockResults, Frame, Timelines};
+use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
+
+use super::{session::Session, source};
+use crate::history::Reader;
+
+/// Most blocks of one step. Above the newest base, so many are awaited, to keep packs large.
+const STEP_BLOCKS: u64 = 65_536;
+/// Fewest blocks that are packed early because the nodes prune.
+const MIN_EARLY_BLOCKS: u64 = 64;
+
+/// The node or its registry runs a release before 0.6.
+#[derive(Debug, thiserror::Error)]
+#[error("its release sends no receipts; upgrade it")]
+struct NoReceipts;
+
+/// Where the chain and its archive stand.
+#[derive(Clone, Copy, Debug)]
+struct Heights {
+    /// The chain's first block.
+    first: Height,
+    /// The oldest block that some node holds.
+    oldest: Height,
+    /// The newest base.
+    base: Height,
+    /// The last archived block.
+    stored: Height,
+}
+
+/// Returns the blocks to pack next, apart from the `settled` ones.
+fn next_step(settled: &BlockRanges, at: Heights) -> Option<RangeInclusive<Height>> {
+    let oldest = at.oldest.max(at.first);
+    let mut missing = BlockRanges::of(oldest, at.stored.max(at.base)).without(settled);
+    let tail = missing.without(&BlockRanges::of(oldest, at.base));
+    // Receipts must be packed before the nodes prune them.
+    let awaited = match oldest > at.first {
+        true => (at.stored.0.saturating_sub(oldest.0) / 2).clamp(MIN_EARLY_BLOCKS, STEP_BLOCKS),
+        false => STEP_BLOCKS,
+    };
+    if tail.count() < awaited {
+        missing = missing.without(&tail);
+    }
+    let (first, last) = missing.iter().next_back()?.into_inner();
+    // A longer step is better than a short rest.
+    let first = match last - first < 2 * STEP_BLOCKS {
+        true => first,
+        false => last + 1 - STEP_BLOCKS,
+    };
+    Some(Height(first)..=Height(last))
+}
+
+/// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the packs to it. Returns whether there were any.
+pub(super) async fn step(
+    session: &Session,
+    line: &Timelines,
+    catalog: &mut Catalog,
+    (base, stored): (Height, Height),
+) -> anyhow::Result<bool> {
+    let nodes = source::nodes(&session.registry, &session.options).await?;
+    let heights = Heights {
+        first: session.spec.origin().first_block(),
+        oldest: nodes
+            .iter()
+            .map(|node| node.oldest_block)
+            .min()
+            .unwrap_or_default(),
+        base,
+        stored,
+    };
+    let mut settled = catalog.packed(line);
+    if next_step(&settled, heights).is_some() {
+        // A block whose receipts no node has must not hold up the others.
+        settled = settled.with(&Reader::new(&session.registry, None).ask().await?.missing);
+    }
+    let Some(wanted) = next_step(&settled, heights) else {
+        return Ok(false);
+    };
+    let writer = || PackWriter::new(&session.archive, session.spec.clone(), line, wanted.clone());
+    let packs = from_any(session, &nodes, writer).await?;
+    packs.iter().for_each(|pack| catalog.merge_pack(*pack));
+    Ok(!packs.is_empty())
+}
+
+/// Writes a damaged pack again.
+pub(super) async fn rewrite(session: &Session, line: &Timelines, pack: Pack) -> anyhow::Result<()> {
+    let nodes = source::nodes(&session.registry, &session.options).await?;
+    let writer = || PackWriter::replacing(&session.archive, session.spec.clone(), line, pack);
+    if from_any(session, &nodes, writer).await?.is_empty() {
+        bail!(
+            "no healthy node has its blocks. Replace it from a copy of the archive, or delete it to accept the loss"
+        );
+    }
+    Ok(())
+}
+
+/// Tries each node that has the writer's first block; no packs if there is none.
+async fn from_any<'a>(
+    session: &Session,
+    nodes: &[BackupSource],
+    writer: impl Fn() -> PackWriter<'a>,
+) -> anyhow::Result<Vec<Pack>> {
+    let (mut outcome, first) = (Ok(Vec::new()), writer().first());
+    for BackupSource { node, .. } in nodes.iter().filter(|node| node.oldest_block <= first) {
+        let mut writer = writer();
+        let copied = copy(session, node, &mut writer).await;
+        let copied = match copied.map_err(anyhow::Error::downcast) {
+            Err(Ok(WriteError::Archive(error))) if !matches!(error, ArchiveError::Forked(_)) => {
+                return Err(error.into());
+            }
+            Err(other) => Err(other.map_or_else(|error| error, anyhow::Error::from)),
+            Ok(()) => Ok(()),
+        };
+        let packs = writer.finish()?;
+        if !packs.is_empty() {
+            return Ok(packs);
+        }
+        outcome = copied
+            .map(|()| packs)
+            .with_context(|| format!("while reading from {node}"));
+    }
+    outcome
+}
+
+async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> anyhow::Result<()> {
+    let mut transfer = session.history(node, writer.first()).await?;
+    let mut stream = transfer.reader(session.options.cpu_percent);
+    while let Some(frame) = Frame::read(&mut stream)? {
+        let mut results = BlockResults::read(&mut stream)?
+            .ok_or(NoReceipts)?
+            .into_iter();
+        for block in frame.blocks {
+            writer.take(block.into(), results.next())?;
+            if writer.is_done() {
+                return Ok(());
+            }
+        }
+        if frame.is_at_head {
+            break;
+        }
+    }
+    bail!("its stream ended before block {}", writer.first())
+}
+
+/// Whether no node sends receipts, so that only a full base can keep them.
+pub(super) async fn is_unsupported(session: &Session) -> bool {
+    let probe = async |node: &NodeId| {
+        let mut transfer = session.history(node, Catalog::LATEST).await?;
+        let mut stream = transfer.reader(100);
+        Frame::read(&mut stream)?;
+        anyhow::Ok(BlockResults::read(&mut stream)?.is_some())
+    };
+    let nodes = source::nodes(&session.registry, &session.options).await;
+    let mut is_refused = false;
+    for source in nodes.unwrap_or_default() {
+        match probe(&source.node).await {
+            Ok(true) => return false,
+            Ok(false) => is_refused = true,
+            Err(error) => is_refused |= source::is_absent(&error),
+        }
+    }
+    is_refused
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step_at(packed: [u64; 2], oldest: u64, base: u64, stored: u64) -> Option<[u64; 2]> {
+        let [first, oldest, base, stored] = [1, oldest, base, stored].map(Height);
+        let packed = BlockRanges::of(Height(packed[0]), Height(packed[1]));
+        let step = next_step(
+            &packed,
+            Heights {
+                first,
+                oldest,
+                base,
+                stored,
+            },
+        )?;
+        Some([step.start().0, step.end().0])
+    }
+
+    #[test]
+    fn new_blocks_wait_for_a_base_or_a_full_step() {
+        assert_eq!(step_at([1, 100], 0, 100, 9_000), None);
+        assert_eq!(step_at([1, 100], 0, 8_000, 9_000), Some([101, 8_000]));
+        assert_eq!(step_at([1, 100], 0, 100, 70_000), Some([101, 70_000]));
+    }
+
+    #[test]
+    fn an_old_chain_is_packed_from_its_newest_blocks_down() {
+        let million = 1_000_000;
+        assert_eq!(
+            step_at([1, 0], 1, million, million),
+            Some([million + 1 - STEP_BLOCKS, million])
+        );
+        assert_eq!(
+            step_at([70_000, million], 1, million, million),
+            Some([1, 69_999])
+        );
+    }
+
+    #[test]
+    fn blocks_are_packed_before_the_nodes_prune_them() {
+        assert_eq!(step_at([1, 5_000], 4_400, 100, 5_400), None);
+        assert_eq!(step_at([1, 5_000], 4_500, 100, 5_500), Some([5_001, 5_500]));
+        assert_eq!(step_at([1, 50], 4_500, 100, 5_500), Some([4_500, 5_500]));
+    }
+}
