@@ -205,6 +205,18 @@ class Approving(Waiting):
 
 
 class Waits(unittest.TestCase):
+    def test_a_new_archive_counts_once_it_has_the_blocks_of_the_nodes(self):
+        def has_history(archived, *held, **fields):
+            nodes = {number: {"is_healthy": True, "oldest_block": oldest} for number, oldest in enumerate(held)}
+            goals = runpy.run_path(str(ROLE / "action_plugins/axolotl_await.py"))["GOALS"]
+            return goals["history"]({"archive": {"height": 900} | archived, "nodes": nodes} | fields, None)
+
+        self.assertFalse(has_history({"oldest_block": 2}, 0, 800))
+        self.assertTrue(has_history({"oldest_block": 1}, 0, 800))
+        self.assertTrue(has_history({"oldest_block": 700}, 750, 800))
+        self.assertTrue(has_history({"oldest_block": 501}, 500, origin=500))
+        self.assertTrue(has_history({}, 1))
+
     def test_without_offline_keys_a_request_is_sent_once(self):
         action = Waiting([])
         self.assertEqual(action.begin()["msg"], ["Timed out after 60 s."])

@@ -39,6 +39,13 @@ def is_archived(status: Json, height: Any) -> bool:
     return (archive.get("height") or 0) >= max(int(height), 1) and not archive.get("failure")
 
 
+def has_history(status: Json, _: Any) -> bool:
+    """The archive holds every block that a healthy node does. Earlier releases name no oldest block: their bases have all."""
+    held = [node.get("oldest_block", 0) for node in status["nodes"].values() if node["is_healthy"]]
+    oldest = max(min(held, default=0), status.get("origin", 0) + 1)
+    return is_archived(status, 1) and bool(status["archive"].get("oldest_block", 0) <= oldest)
+
+
 # Conditions on the status, each with its `subject`.
 GOALS: dict[str, Callable[[Json, Any], bool]] = {
     "formed": lambda status, _: bool(status.get("genesis_hash")),
@@ -46,6 +53,7 @@ GOALS: dict[str, Callable[[Json, Any], bool]] = {
     "removed": lambda status, labels: not set(labels) & set(status["nodes"]),
     "unseated": lambda status, zone: all(node["role"] != "validator" for node in status["nodes"].values() if node.get("zone") == zone),
     "archived": is_archived,
+    "history": has_history,
 }
 
 

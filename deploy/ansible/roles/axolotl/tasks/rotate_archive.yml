@@ -12,8 +12,8 @@
 - name: Verify the new archive
   when: axolotl_backup_url | length > 0 and inventory_hostname == axolotl_plan.source
   block:
-    - name: Wait for its first base snapshot
-      axolotl_await: {goal: archived, subject: 1}
+    - name: Wait for its first base snapshot and the older blocks
+      axolotl_await: {goal: history}
 
     - name: Read it back
       ansible.builtin.command:
