@@ -11,8 +11,17 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .chain import TRANSFER, Chain, cpu_seconds, height, status, transact, voters
-from .client import MeasurementError, require, until
+from .chain import (
+    SENDER,
+    TRANSFER,
+    Chain,
+    cpu_seconds,
+    height,
+    status,
+    transact,
+    voters,
+)
+from .client import MeasurementError, call, require, until
 from .large_state import NODES, copy
 
 BEGINS, ENDS = "backfilling older blocks", "backfill of older blocks complete"
@@ -151,7 +160,7 @@ def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[
         began, cpu = time.monotonic(), commands_cpu()
         restore = pool.submit(chain.run, "restore", archive, "--password-file", password, "--old-site-is-off", "--accept-data-loss")
         until("the gateway", lambda: restore.done() or answers(), 0.05, BACKFILL_TIMEOUT_S)
-        chain.nonces.clear()
+        chain.nonces[SENDER] = int(call("eth_getTransactionCount", SENDER, "latest"), 16)
         transact(chain.sign([TRANSFER])[0])
         yield f"{name}, restore until the first receipt, s", time.monotonic() - began
         restore.result()
