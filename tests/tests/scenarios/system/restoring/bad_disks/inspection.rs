@@ -106,7 +106,10 @@ async fn inspect(site: &Site, is_sound: bool) -> anyhow::Result<()> {
 #[tokio::test]
 async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Result<()> {
     let mut dice = Dice::new("inspection");
-    let mut site = Site::start(4, TO_DIRECTORY).await?;
+    let mut site = Site::new(4, TO_DIRECTORY).await?;
+    // Block 5 can be restored only from a base below it.
+    site.shell.archived(1).await?;
+    site.transfer(9, 0).await?;
     site.shell.run("down").await?;
     // After the power cut there are blocks on both sides of the checkpoint, and stores that were not closed.
     site.shell.up(TO_DIRECTORY, "").await?;
