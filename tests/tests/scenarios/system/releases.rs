@@ -404,6 +404,8 @@ async fn packs_of_format_1_bring_their_receipts_back() -> anyhow::Result<()> {
 async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_opts_in_and_heals() -> anyhow::Result<()>
 {
     isolated("d929e6dd-owned", async |home| {
+        // An outgoing connection could otherwise take one of the nodes' fixed ports first.
+        home.shell("echo 50051-50055 >/proc/sys/net/ipv4/ip_local_reserved_ports").await?;
         let start = "etcd --data-dir etcd &>etcd.log & axolotl registry serve --config registry.toml &>registry.log &
                      for k in 1 2 3 4 5; do axolotl node --config node$k.env &>node$k.log & done";
         home.shell(start).await?;
