@@ -286,6 +286,11 @@ impl Command {
         use axolotl_tools as tools;
         let sources = &settings.sources;
         match self {
+            Self::Up(args) if args.restarts() => block_on(tools::restore::from_snapshot::run(
+                *args,
+                settings,
+                settings::environment(),
+            )),
             Self::Up(args) => block_on(tools::up::run(*args, settings, settings::environment())),
             Self::Restore(args) => block_on(tools::restore::run(
                 *args,

@@ -19,3 +19,11 @@
 
 - name: Deploy the restored chain
   ansible.builtin.import_playbook: site.yml
+
+- name: Bring back the old blocks
+  hosts: axolotl
+  gather_facts: false
+  become: true
+  tasks:
+    - name: Wait
+      ansible.builtin.import_role: {name: axolotl, tasks_from: old_blocks}

@@ -204,7 +204,28 @@ class Approving(Waiting):
         return super().command(line)
 
 
+class Backfilling(Waiting):
+    """Answers with a node that adds one old block every 50 s, down to `lowest`."""
+
+    def __init__(self, lowest):
+        super().__init__([])
+        self.oldest, self.lowest = 9, lowest
+
+    def command(self, _):
+        self.now, self.oldest = self.now + 50, max(self.oldest - 1, self.lowest)
+        node = {"is_healthy": True, "oldest_block": self.oldest, "catching_up": {"step": "history"} if self.oldest > 1 else None}
+        return {"rc": 0, "stdout": json.dumps({"nodes": {"node1": node}})}
+
+    def begin(self):
+        with patch("time.monotonic", lambda: self.now), patch("time.sleep"):
+            return self.perform({"goal": "old_blocks"})
+
+
 class Waits(unittest.TestCase):
+    def test_the_wait_for_old_blocks_lasts_while_they_progress(self):
+        self.assertNotIn("failed", Backfilling(1).begin())
+        self.assertEqual(Backfilling(5).begin()["msg"], ["Timed out after 60 s."])
+
     def test_a_new_archive_counts_once_it_has_the_blocks_of_the_nodes(self):
         def has_history(archived, *held, **fields):
             nodes = {number: {"is_healthy": True, "oldest_block": oldest} for number, oldest in enumerate(held)}

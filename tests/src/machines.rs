@@ -43,7 +43,11 @@ place() {
     *) echo "$1" ;;
     esac
 }
-exec cp "$(place "$1")" "$(place "$2")"
+for argument; do
+    shift
+    set -- "$@" "$(place "$argument")"
+done
+exec cp "$@"
 "#;
 
 /// Passes the frames between two network devices, which it makes: each one late, by up to a tenth more than the delay and

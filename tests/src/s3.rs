@@ -101,6 +101,18 @@ impl S3Server {
         self.call("?list-type=2", &[]).await
     }
 
+    /// Overwrites the object with this key, or deletes it if there is no content.
+    ///
+    /// # Errors
+    /// When the server is down.
+    pub async fn replace(&self, key: &str, content: Option<&str>) -> anyhow::Result<()> {
+        let options = match content {
+            Some(content) => vec!["--request", "PUT", "--data-binary", content],
+            None => vec!["--request", "DELETE"],
+        };
+        self.call(&format!("/{key}"), &options).await.map(drop)
+    }
+
     /// Kills the server. Its objects stay.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {

@@ -6,14 +6,18 @@ pub(crate) mod snapshot;
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::stored::StoredHistory;
-use axolotl_client::registry::{Refusal, RegistryClient};
+use axolotl_chain::{Replacement, stored::StoredHistory};
+use axolotl_client::{
+    output,
+    registry::{Refusal, RegistryClient},
+};
 use axolotl_common::{
     BlockRanges, NodeId, ProcessId,
     registry_api::{HISTORY_OFFERS_PATH, HistoryOffer, HistoryWork},
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::genesis_file::GenesisSummary;
+use indicatif::ProgressFinish;
 use reqwest::StatusCode;
 use tokio::{
     task::spawn_blocking,
@@ -72,14 +76,16 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Answers requests until none of its blocks is missing, or no node takes them. Returns the blocks that still are. `progress` gets those that are left
-    /// to do.
+    /// Answers requests until none of its blocks is missing, or no node takes them. Returns the blocks that still are. On a terminal it shows
+    /// progress.
     pub(crate) async fn serve(
         &self,
         mut history: Box<dyn StoredHistory>,
-        mut progress: impl FnMut(&BlockRanges),
     ) -> anyhow::Result<BlockRanges> {
-        let mut asked = Instant::now();
+        let (mut asked, bar) = (
+            Instant::now(),
+            output::long_bar(0).with_finish(ProgressFinish::AndClear),
+        );
         loop {
             let holds = history.holds();
             let work = self.offer(Some(holds.clone())).await?;
@@ -87,7 +93,9 @@ impl<'a> Reader<'a> {
             if left.is_empty() || (work.request.is_none() && asked.elapsed() > IDLE_TIMEOUT) {
                 return Ok(work.missing);
             }
-            progress(&left);
+            let total = bar.length().unwrap_or(0).max(left.count());
+            bar.set_length(total);
+            bar.set_position(total - left.count());
             let Some(request) = work.request else {
                 continue;
             };
@@ -111,6 +119,13 @@ impl<'a> Reader<'a> {
             );
         }
     }
+}
+
+/// Returns the bytes that a block takes in memory.
+pub(crate) fn size_of_block(block: &Replacement) -> usize {
+    let receipts = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
+    let failures = block.failures.as_ref().map_or(0, Vec::len);
+    size_of::<Replacement>() + block.block.len() + block.proof.size() + receipts + failures
 }
 
 /// Whether the registry will refuse the same call again.

@@ -4,6 +4,7 @@ pub(crate) mod docker;
 pub(crate) mod home;
 pub(crate) mod launch;
 pub(crate) mod members;
+pub(crate) mod old_site;
 pub(crate) mod site;
 
 use std::{

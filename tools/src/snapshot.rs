@@ -200,18 +200,10 @@ impl Verified {
             .map_or_else(|| self.spec.genesis.epoch(), |signed| signed.record.clone());
         restart::check_authority(&self.spec, last.ownership.as_deref(), key, appointment)
     }
-
-    /// Returns the size of the last validator set.
-    pub(crate) fn validators(&self) -> usize {
-        match self.records.last() {
-            Some(signed) => signed.record.members.len(),
-            None => self.spec.genesis.axolotl().validators.len(),
-        }
-    }
 }
 
 /// Checks a snapshot against a genesis document.
-pub(crate) fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
+fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
     let (_, spec) = genesis_of(genesis)?;
     let (contents, records) = read_file(file, |file| Ok(verify_epochs(&spec, file)?))?;
     Ok(Verified {
@@ -323,7 +315,7 @@ pub(crate) fn open_chain(
 }
 
 /// Creates the data directory of a new node from a snapshot.
-pub(crate) fn import_into(
+fn import_into(
     data_dir: &Path,
     genesis: &Path,
     file: &Path,

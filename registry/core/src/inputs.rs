@@ -797,6 +797,11 @@ impl Core {
         restoration::offer(&mut self.cluster, offer, is_managed, now)
     }
 
+    /// Whether some blocks are missing, and no reader offers any.
+    pub fn lacks_reader(&self, now: Now) -> bool {
+        restoration::lacks_reader(&self.cluster, now)
+    }
+
     /// `POST /history/loss`.
     pub fn accept_history_loss(
         &mut self,

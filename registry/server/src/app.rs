@@ -29,6 +29,7 @@ use crate::{
     archiver,
     cluster_backup::open_store,
     config::{Config, GenesisConfig, Prepared, RuntimeKind},
+    restored_from,
 };
 
 /// A registry that runs.
@@ -167,6 +168,10 @@ impl App {
         let own = http::operators_router(&tokens.admin, router.clone());
         let ending = registry.ending().clone();
         tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
+        tasks.spawn(restored_from::supervise(
+            config.data_dir.clone(),
+            registry.clone(),
+        ));
         if let Some(command) = config.archiver {
             tasks.spawn(archiver::supervise(command, registry.clone()));
         }

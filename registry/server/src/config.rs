@@ -34,7 +34,7 @@ use reqwest::Url;
 use crate::archiver::ArchiverCommand;
 
 mod alerts;
-mod archiver;
+pub(crate) mod archiver;
 mod backups;
 mod deprecated;
 mod docker;

@@ -12,5 +12,6 @@ pub mod config;
 pub mod docker_filter;
 pub mod process;
 mod replica;
+pub mod restored_from;
 
 pub use axolotl_registry_kubernetes::destroy_key;

@@ -140,7 +140,7 @@ def answers() -> bool:
 def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[str, float]]:
     def base() -> float:
         before = commands_cpu() + cpu_seconds(voters())
-        chain.run("backup", archive, "--password-file", password, "--cpu-percent", 100, "--max-rate", "1g")
+        chain.run("backup", archive, "--password-file", password, "--cpu-percent", 100, "--max-rate", "1g", "--keep", 8)
         return commands_cpu() + cpu_seconds(voters()) - before
 
     archive, password = chain.directory / f"archive-{blocks}", chain.directory / "password"
@@ -153,7 +153,12 @@ def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[
     before = megabytes(archive)
     yield f"{name}, CPU of a further base, s", base()
     yield f"{name}, a further base, MB", megabytes(archive) - before
-    yield f"{name}, the archive with three bases, MB", megabytes(archive)
+    for _ in range(5):
+        base()
+    require(len(list(archive.rglob("*.snapshot.age"))) == 8, "the archive does not have eight bases")
+    yield f"{name}, the archive with eight bases, MB", megabytes(archive)
+    if not is_baseline(chain):
+        yield f"{name}, its packs, MB", megabytes(archive / "packs")
     chain.destroy()
 
     with ThreadPoolExecutor() as pool:

@@ -256,7 +256,7 @@ impl RegistryArgs {
 }
 
 /// How results are printed.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct OutputArgs {
     /// Print one JSON document instead of text.
     #[arg(long)]

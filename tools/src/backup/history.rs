@@ -54,7 +54,7 @@ impl Restorer {
         if !found.is_empty() {
             output::note(&format!("Offering {found}, which no running node holds"));
         }
-        let left = reader.serve(Box::new(history), |_| {}).await?;
+        let left = reader.serve(Box::new(history)).await?;
         self.left = Some((left, Instant::now()));
         Ok(())
     }

@@ -139,7 +139,7 @@ impl Single {
     }
 
     /// Decrypts the authority key, unless that lies behind a program, and its appointment.
-    pub(crate) fn authority(
+    fn authority(
         &self,
         password: &Password,
     ) -> anyhow::Result<(Option<KeyPair>, Option<Appointment>)> {

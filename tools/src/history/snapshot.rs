@@ -17,6 +17,8 @@ use axolotl_common::{BlockRanges, Height, error_chain};
 use axolotl_ledger::ChainSpec;
 use tokio::runtime::Handle;
 
+use super::size_of_block;
+
 /// Bytes of the blocks that stay in memory after they were read: several of the chunks that a node fetches from the bottom up.
 const WINDOW_BYTES: usize = 48 << 20;
 
@@ -37,12 +39,6 @@ pub(crate) struct SnapshotBlocks {
     runs: Option<Receiver<Vec<Replacement>>>,
     window: BTreeMap<Height, Replacement>,
     bytes: usize,
-}
-
-fn size(block: &Replacement) -> usize {
-    let receipts = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
-    let failures = block.failures.as_ref().map_or(0, Vec::len);
-    size_of::<Replacement>() + block.block.len() + block.proof.size() + receipts + failures
 }
 
 impl SnapshotBlocks {
@@ -82,7 +78,7 @@ impl SnapshotBlocks {
             && let Some(run) = self.runs.as_ref().and_then(|runs| runs.recv().ok())
         {
             for block in run {
-                self.bytes += size(&block);
+                self.bytes += size_of_block(&block);
                 self.window.insert(block.proof.height(), block);
             }
             while self.bytes > WINDOW_BYTES
@@ -91,7 +87,7 @@ impl SnapshotBlocks {
                     .last_entry()
                     .filter(|entry| *entry.key() > height)
             {
-                self.bytes -= size(&highest.remove());
+                self.bytes -= size_of_block(&highest.remove());
             }
         }
     }

@@ -25,7 +25,7 @@ pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.
 pub(crate) const PORTS: &str = "ports";
 
 /// Where a chain runs.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct SiteArgs {
     /// Directory of the chain [default: ~/.axolotl/chain].
     #[arg(long, env = "AXOLOTL_HOME", value_name = "DIR")]

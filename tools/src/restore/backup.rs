@@ -34,7 +34,7 @@ use crate::{
         snapshot::{SnapshotBlocks, file_stream},
     },
     snapshot::{genesis_of, read_file},
-    up::UpArgs,
+    up::Startup,
 };
 
 /// Longest wait for the next block of an old site that is idle.
@@ -73,11 +73,18 @@ pub(super) struct Span {
     route: Option<Route>,
 }
 
+fn absolute_url(source: &Path) -> anyhow::Result<BackupUrl> {
+    Ok(match url_of(source)? {
+        BackupUrl::Directory(path) => BackupUrl::Directory(std::path::absolute(path)?),
+        bucket => bucket,
+    })
+}
+
 impl Backup {
     /// Opens SOURCE, or else the archive of the site's settings. `own` are those that its registry was started with.
     pub(super) fn find(
         args: &RestoreArgs,
-        up: &UpArgs,
+        up: &Startup,
         own: Option<&SavedSettings>,
         sources: &Sources,
         work: &Path,
@@ -166,16 +173,13 @@ impl Backup {
         })
     }
 
-    pub(super) fn open(
+    fn open(
         source: &Path,
         access: &AccessArgs,
         sources: &Sources,
         work: &Path,
     ) -> anyhow::Result<Self> {
-        let url = match url_of(source)? {
-            BackupUrl::Directory(path) => BackupUrl::Directory(std::path::absolute(path)?),
-            bucket => bucket,
-        };
+        let url = absolute_url(source)?;
         let single = plain_directory(&url).map(single_in).transpose()?;
         let (password, name) = (access.password()?, || url.to_string());
         let decrypt = |file: Vec<u8>| {
@@ -221,6 +225,20 @@ impl Backup {
 
     pub(super) fn is_archive(&self) -> bool {
         matches!(self.blocks, Blocks::Archive(_))
+    }
+
+    /// Returns its snapshot file, unless it is an archive.
+    pub(super) fn snapshot(&self) -> Option<&Path> {
+        match &self.blocks {
+            Blocks::Archive(_) => None,
+            Blocks::Single { snapshot, .. } => Some(snapshot),
+        }
+    }
+
+    /// Whether it is the archive to which a registry with this `BACKUP_URL` writes.
+    pub(super) fn is_at(&self, url: &str) -> bool {
+        self.is_archive()
+            && absolute_url(Path::new(url)).is_ok_and(|url| url.to_string() == self.url.to_string())
     }
 
     /// Returns its timelines, the latest last.

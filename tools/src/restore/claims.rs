@@ -1,10 +1,10 @@
-//! For the Helm chart and the playbooks: restarts a chain in two empty directories or volume claims, and starts nothing.
+//! The target of the Helm chart and the playbooks: two empty directories or volume claims.
 //!
 //! The restart names one validator, and the registry adds the others. A pod that filled a claim for each validator would tie all
 //! their volumes to its own zone, or host.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -13,125 +13,23 @@ use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_registry::store;
 use axolotl_settings::{Role, Sources, saved::SavedSettings};
-use axolotl_storage::files::{At, create_private_dir, remove_if_there, sync_dir, write_atomic};
+use axolotl_storage::files::{At, remove_if_there, sync_dir, write_atomic};
 
 use super::{
-    Restore, RestoreArgs, backup::Backup, report::Report, restart, settings::lacking, site::Site,
-    survey::Survey,
+    RestoreArgs,
+    new_site::UnapprovedRestart,
+    settings::lacking,
+    trees::{copy_tree, names_in},
 };
-use crate::{
-    local::{Environment, home::WORK},
-    settings::{Settings, report},
-    snapshot::restart::read_json,
-    up::{
-        new_site::{UnapprovedRestart, probe_authority_command},
-        staging::Staging,
-    },
-};
+use crate::{local::home::WORK, snapshot::restart::read_json, up::staging::Staging};
 
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
-const CONSENTS: [&str; 2] = ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
+pub(super) const CONSENTS: [&str; 2] = ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
 /// The file in the work directory that stands in for `AUTHORITY_KEY_FILE`.
 const KEY_COPY: &str = "authority_key";
 
-/// Prints the plan and, with both consents, fills the claims that are mounted in `mounts`.
-pub(super) async fn fill(
-    mounts: &Path,
-    mut args: RestoreArgs,
-    mut settings: Settings,
-    environment: &Environment,
-) -> anyhow::Result<()> {
-    let claims = Claims::under(mounts);
-    // There the staged validator outlives a Job that lacks approvals, and needs no copy.
-    let home = claims.node.join(WORK);
-    args.site.home = Some(home.clone());
-    use_registry_files(&mut args, &mut settings.sources, &home);
-    let staging = Staging::of(&args.site)?;
-    let validator = staging.node(&NodeId::numbered(1));
-    claims.roll_back(&validator)?;
-    claims.check_empty()?;
-    let mut report = Box::pin(stage(&args, &settings, environment, &staging)).await?;
-    if !args.dry_run {
-        claims.publish(&validator, &staging.registry())?;
-        output::note("Restored node1 and the registry, which will add the other validators.");
-        report.restored = true;
-    }
-    if args.output.json {
-        output::print_json(&report)?;
-    }
-    Ok(())
-}
-
-/// Takes the secrets from the registry's settings, which may be in its own table.
-fn use_registry_files(args: &mut RestoreArgs, sources: &mut Sources, home: &Path) {
-    const KEY: &str = "AUTHORITY_KEY_FILE";
-    let file = |name: &str| {
-        sources
-            .get(Role::Registry, name)
-            .map(|value| PathBuf::from(value.text))
-    };
-    args.access.password_file = file("BACKUP_PASSWORD_FILE");
-    args.access.credentials_file = file("BACKUP_CREDENTIALS_FILE");
-    if let Some(key) = file(KEY) {
-        if key.exists() || file("AUTHORITY_COMMAND").is_none() {
-            args.authority_key.get_or_insert(key);
-        }
-        // Adoption writes the key, and a mounted Secret is read-only.
-        sources.set(KEY, home.join(KEY_COPY).display().to_string());
-    }
-}
-
-async fn stage(
-    args: &RestoreArgs,
-    settings: &Settings,
-    environment: &Environment,
-    staging: &Staging,
-) -> anyhow::Result<Report> {
-    let sources = &settings.sources;
-    report(&sources.unknown_keys(), Vec::new())?;
-    let mut up = args.up(settings, environment)?;
-    // Not in `args`, where it would discard the number of validators that an operator requested.
-    up.nodes = Some(1);
-    let site = Site::open(&up, sources, false)?;
-    let work = args.work()?;
-    let open = |source| Backup::open(source, &args.access, sources, work.path());
-    let backup = args.source.as_deref().map(open).transpose()?;
-    let saved = backup
-        .as_ref()
-        .map(|backup| backup.settings().cloned().unwrap_or_default());
-    let mut survey = Survey::take(&site, None, backup, (args, &up), sources, work.path()).await?;
-    let plan = survey.plan(args)?;
-    // With --json, the caller asks for the consents in its own terms.
-    let needs = if args.output.json {
-        Vec::new()
-    } else {
-        CONSENTS.to_vec()
-    };
-    let mut report = Report::new(&survey, &plan, needs);
-    report.show(args.output.json)?;
-    saved
-        .iter()
-        .try_for_each(|saved| check_settings(saved, sources))?;
-    let restore = Restore {
-        args,
-        up,
-        site: &site,
-        work: work.path(),
-        survey,
-        plan,
-    };
-    if args.dry_run {
-        restart::check_unowned(&restore.plan.end)?;
-        // Without a backup, the key file and the appointment may arrive only once the survivors are stopped.
-        if args.authority_key.is_none()
-            && probe_authority_command(&restore.up).await?.is_some()
-            && restore.survey.backup.is_some()
-        {
-            restart::signer(&restore).await?;
-        }
-        return Ok(report);
-    }
-    restart::check(&restore).await?;
+/// Fails unless both consents are given. A Job cannot be asked.
+pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
     ensure!(
         args.old_site_is_off && args.accept_data_loss,
         Usage(format!(
@@ -139,30 +37,28 @@ async fn stage(
             CONSENTS.join(",")
         ))
     );
-    if let Some(file) = &args.approvals {
-        take_approvals(file, staging)?;
-    }
-    let staged = restart::stage(&restore, staging).await;
-    if let Err(error) = &staged
-        && !args.output.json
-        && let Some(signed) = staging.restart()?
-    {
+    Ok(())
+}
+
+/// Writes to the Job's log what becomes of a restart that is signed, but has failed with `error`.
+pub(super) fn explain(error: &anyhow::Error, staging: &Staging) -> anyhow::Result<()> {
+    let Some(signed) = staging.restart()? else {
+        return Ok(());
+    };
+    output::note(
+        "The claim of node1 keeps this restart for the next install; delete that claim to discard it.",
+    );
+    if error.is::<UnapprovedRestart>() {
         output::note(
-            "The claim of node1 keeps this restart for the next install; delete that claim to discard it.",
+            "Holders of offline keys approve this record; pass the result with --set-file restore.approvals=FILE:",
         );
-        if error.is::<UnapprovedRestart>() {
-            output::note(
-                "Holders of offline keys approve this record; pass the result with --set-file restore.approvals=FILE:",
-            );
-            output::note(&serde_json::to_string(&signed)?);
-        }
+        output::note(&serde_json::to_string(&signed)?);
     }
-    staged.map_err(|error| report.fail(error, args.output.json))?;
-    Ok(report)
+    Ok(())
 }
 
 /// Refuses values with which the chain would lose protection, spares or history.
-fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow::Result<()> {
+pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow::Result<()> {
     let with_value = |name: String| match name.as_str() {
         "SPARE_NODES" => format!("{name} (in Helm, nodes.spares)"),
         _ => format!("{name} (in Helm, settings.{})", name.to_lowercase()),
@@ -189,7 +85,7 @@ fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow::Result<()
 }
 
 /// Replaces the staged record by its approved copy.
-fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<()> {
+pub(super) fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<()> {
     let approved: SignedRecord = read_json(file).context("restore.approvals")?;
     ensure!(
         staging
@@ -204,17 +100,50 @@ fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<()> {
 }
 
 /// Where the two claims are mounted.
-struct Claims {
+pub(super) struct Claims {
     node: PathBuf,
     registry: PathBuf,
 }
 
 impl Claims {
-    fn under(mounts: &Path) -> Self {
+    pub(super) fn under(mounts: &Path) -> Self {
         Self {
             node: mounts.join("node1"),
             registry: mounts.join("registry"),
         }
+    }
+
+    /// Makes the arguments name the site in which the restart is staged, and the registry's key. In node1's claim, a staged validator
+    /// outlives a Job that lacks approvals, and needs no copy.
+    pub(super) fn direct(&self, args: &mut RestoreArgs, sources: &mut Sources) {
+        const KEY: &str = "AUTHORITY_KEY_FILE";
+        let home = self.node.join(WORK);
+        let file = |name: &str| {
+            sources
+                .get(Role::Registry, name)
+                .map(|value| PathBuf::from(value.text))
+        };
+        if let Some(key) = file(KEY) {
+            if key.exists() || file("AUTHORITY_COMMAND").is_none() {
+                args.authority_key.get_or_insert(key);
+            }
+            // Adoption writes the key, and a mounted Secret is read-only.
+            sources.set(KEY, home.join(KEY_COPY).display().to_string());
+        }
+        args.site.home = Some(home);
+    }
+
+    /// Undoes an interrupted run, and checks that the claims are empty.
+    pub(super) fn open(&self, staging: &Staging) -> anyhow::Result<()> {
+        self.roll_back(&staging.node(&NodeId::numbered(1)))?;
+        self.check_empty()
+    }
+
+    /// Moves a staged restart into the claims.
+    pub(super) fn fill(&self, staging: &Staging) -> anyhow::Result<()> {
+        self.publish(&staging.node(&NodeId::numbered(1)), &staging.registry())?;
+        output::note("Restored node1 and the registry, which will add the other validators.");
+        Ok(())
     }
 
     fn check_empty(&self) -> anyhow::Result<()> {
@@ -290,36 +219,6 @@ fn data_in(claim: &Path) -> anyhow::Result<Vec<String>> {
     // Storage systems add directories such as `.snapshot`.
     names.retain(|name| name != WORK && name != "lost+found" && !name.starts_with('.'));
     Ok(names)
-}
-
-fn names_in(directory: &Path) -> anyhow::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(directory).at("list", directory)? {
-        names.push(
-            entry
-                .at("list", directory)?
-                .file_name()
-                .to_string_lossy()
-                .into_owned(),
-        );
-    }
-    Ok(names)
-}
-
-/// Copies a directory durably, with the modes of its files.
-fn copy_tree(from: &Path, to: &Path) -> anyhow::Result<()> {
-    create_private_dir(to)?;
-    for name in names_in(from)? {
-        let (from, to) = (from.join(&name), to.join(&name));
-        if from.is_dir() {
-            copy_tree(&from, &to)?;
-        } else {
-            fs::copy(&from, &to)
-                .and_then(|_| File::open(&to)?.sync_all())
-                .at("write", &to)?;
-        }
-    }
-    Ok(sync_dir(to)?)
 }
 
 #[cfg(test)]

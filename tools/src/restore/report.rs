@@ -8,10 +8,11 @@ use axolotl_common::{Epoch, Hash, Height, Origin, authority::OfflineKeys};
 use serde::Serialize;
 
 use super::{
+    new_site::UnapprovedRestart,
     plan::{Flaw, Procedure},
     survey::{Plan, Survey},
 };
-use crate::{backup::inspect::block_time, up::new_site::UnapprovedRestart};
+use crate::backup::inspect::block_time;
 
 /// The output of `axolotl restore`.
 #[derive(Serialize)]
@@ -103,11 +104,6 @@ impl Report {
                 end: (&end).into(),
             }));
         }
-        let first = plan
-            .span
-            .as_ref()
-            .map(|span| &span.holdings)
-            .or(plan.disk.as_ref().map(|disk| &disk.state.holdings));
         Self {
             found,
             has_registry: survey.registry.is_some(),
@@ -115,7 +111,7 @@ impl Report {
             end: (&plan.end).into(),
             block_hash: plan.end.hash,
             genesis_hash: plan.end.genesis,
-            oldest_block: first.map(|holdings| holdings.oldest_block),
+            oldest_block: plan.holdings().map(|holdings| holdings.oldest_block),
             epoch: plan.epoch,
             offline_keys: match &survey.backup {
                 Some(backup) => backup.spec.authorities.offline.clone(),
@@ -150,6 +146,15 @@ impl Report {
             let _ = output::print_json(&*self);
         }
         error
+    }
+
+    /// Returns the outcome of a restart in one line.
+    pub(super) fn continuation(&self) -> String {
+        format!(
+            "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
+            self.end.height,
+            self.epoch.unwrap_or_default()
+        )
     }
 
     pub(super) fn text(&self) -> String {

@@ -1,4 +1,4 @@
-//! The last resort: joins backup and disk into one snapshot, from which new validators continue.
+//! The last resort: new validators continue from the highest block of backup and disks.
 
 use std::{
     fs::{self, File},
@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_chain::{Chain, GenesisState, Position, StorageOptions};
+use axolotl_chain::Position;
 use axolotl_client::output;
 use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_registry::signing::AuthorityKey;
@@ -15,24 +15,24 @@ use axolotl_registry_server::adopt::{accept_loss, appointment_path, carry_over, 
 use axolotl_settings::Role;
 use axolotl_storage::files::{At, copy_text, create_private_dir, write_atomic};
 
-use super::{Restore, history, settings};
+use super::{
+    chain::Inputs,
+    history::Deferred,
+    new_site::{NewSite, Signer},
+    pipeline::Restore,
+    settings,
+};
 use crate::{
     backup::single::{CHAIN, GENESIS, REGISTRY},
-    snapshot::{
-        genesis_of,
-        restart::{check_authority, read_json},
-        stopped::StoppedNode,
-    },
+    local::{home::quoted, old_site},
+    snapshot::restart::{check_authority, read_json},
     up::{
-        new_site::{NewSite, Signer, node_password, probe_authority_command, read_authority_key},
-        old_site,
+        keys::{probe_authority_command, read_authority_key},
         staging::Staging,
     },
 };
 
 const ADMIN_TOKEN: &str = "admin_token";
-/// Blocks that are copied from a disk at a time, and their most bytes.
-const BATCH: (usize, usize) = (1_024, 4 << 20);
 
 pub(super) fn check_unowned(end: &Position) -> anyhow::Result<()> {
     ensure!(
@@ -69,12 +69,12 @@ pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
 async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
     let (named, survey) = (restore.args.authority_key.as_ref(), &restore.survey);
     if named.is_none()
-        && let Some(command) = probe_authority_command(&restore.up).await?
+        && let Some(command) = probe_authority_command(&restore.startup).await?
     {
         return Ok(AuthorityKey::Outside(command));
     }
     let setting = restore
-        .up
+        .startup
         .plan
         .text(Role::Registry, "AUTHORITY_KEY_FILE")
         .map(PathBuf::from);
@@ -82,7 +82,7 @@ async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
         .or_else(|| Some(survey.registry.as_ref()?.join("authority_key")))
         .filter(|file| file.exists());
     Ok(AuthorityKey::Here(match named.or(own.as_ref()) {
-        Some(file) => read_authority_key(&restore.up, file)?,
+        Some(file) => read_authority_key(&restore.startup, file)?,
         None => survey.registry_backup().and_then(|backup| backup.key.clone()).context(
             "the authority key is lost; name a backup that has it, pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY",
         )?,
@@ -141,130 +141,38 @@ pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
     Ok(Signer { key, appointment })
 }
 
-/// The files from which the snapshot is made.
-struct Inputs {
-    genesis: PathBuf,
-    disk: Option<PathBuf>,
-}
-
-impl Inputs {
-    fn of(restore: &Restore<'_>) -> anyhow::Result<Self> {
-        let disk = restore
-            .plan
-            .disk
-            .as_ref()
-            .map(|disk| match disk.is_in_site {
-                true => restore.site.disk(&disk.name, restore.work),
-                false => Ok(PathBuf::from(&disk.name)),
-            });
-        let (disk, survey) = (disk.transpose()?, &restore.survey);
-        let copies = disk
-            .iter()
-            .chain(&survey.registry)
-            .map(|directory| directory.join(GENESIS));
-        let genesis = survey
-            .backup
-            .iter()
-            .map(|backup| backup.genesis.clone())
-            .chain(copies)
-            .find(|file| file.exists());
-        let genesis = genesis.context("the genesis document is lost; name a backup, or copy genesis.json into the node's data directory")?;
-        Ok(Self { genesis, disk })
-    }
-
-    /// Writes the snapshot of the plan's last block.
-    fn assemble(&self, restore: &Restore<'_>, snapshot: &Path) -> anyhow::Result<()> {
-        let (end, scratch) = (&restore.plan.end, restore.work.join("chain"));
-        restore.up.note(&format!(
-            "Collecting the chain up to block {} …",
-            end.height
-        ));
-        let opened = self
-            .disk
-            .as_deref()
-            .map(|path| StoppedNode::open(path, &node_password(&restore.up)))
-            .transpose()?;
-        let disk = opened.as_ref().map(|node| &node.chain);
-        let chain = match restore
-            .survey
-            .backup
-            .as_ref()
-            .zip(restore.plan.span.as_ref())
-        {
-            Some((backup, span)) => {
-                create_private_dir(&scratch)?;
-                let accounts = GenesisState::File(self.genesis.clone());
-                let chain = Chain::open(
-                    &scratch,
-                    backup.spec.clone(),
-                    accounts,
-                    StorageOptions::default(),
-                    &mut |_| {},
-                )?;
-                backup.load_base(span, &chain)?;
-                if !restore.starts_chain() {
-                    history::load(
-                        &chain,
-                        &mut *backup.history(&end.timelines),
-                        span.holdings.oldest_block,
-                    )?;
-                }
-                backup.replay(span, &chain)?;
-                while let Some(disk) =
-                    disk.filter(|disk| disk.head().height() > chain.head().height())
-                {
-                    let next = chain.head().height().next();
-                    let blocks = disk.raw_blocks(next, BATCH.0, BATCH.1)?;
-                    ensure!(!blocks.is_empty(), "the surviving disk lacks block {next}");
-                    chain.replay(&blocks)?;
-                }
-                chain.close()?;
-                chain
-            }
-            None => disk.context("the plan has no source")?.clone(),
-        };
-        ensure!(
-            chain.head().hash.0 == end.hash.0,
-            "the surviving node has received more blocks since the plan was made; repeat this command"
-        );
-        let mut file = File::create_new(snapshot).at("create", snapshot)?;
-        // Each import verifies the older blocks.
-        chain.stream_snapshot(&mut file, true)?;
-        file.sync_all().at("sync", snapshot)?;
-        drop(chain);
-        if scratch.exists() {
-            fs::remove_dir_all(&scratch).at("remove", &scratch)?;
-        }
-        Ok(())
-    }
-}
-
-/// Stages the new validators and their registry. The site is stopped.
-pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<()> {
+/// Stages the new validators and their registry; returns the history that they start without. The site is stopped.
+pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<Deferred> {
     let (inputs, signer, end) = (
         Inputs::of(restore)?,
         signer(restore).await?,
         &restore.plan.end,
     );
-    let ((_, spec), snapshot) = (genesis_of(&inputs.genesis)?, restore.work.join(CHAIN));
     check_authority(
-        &spec,
+        &inputs.spec,
         None,
         signer.key.public(),
         signer.appointment.as_ref(),
     )?;
-
+    let (deferred, chain) = (
+        Deferred::of_restart(restore, inputs.disk.clone())?,
+        restore.work.join("chain"),
+    );
+    let floor = restore.plan.oldest_block(restore.survey.origin());
     if !staging.record().exists() {
-        inputs.assemble(restore, &snapshot)?;
+        let oldest = deferred.blocks.last().map_or(floor, Height::next);
+        inputs.assemble(restore, &chain, oldest)?;
     }
     let site = NewSite {
-        args: &restore.up,
+        startup: &restore.startup,
         staging,
-        spec: &spec,
+        spec: &inputs.spec,
         genesis: &inputs.genesis,
-        snapshot: &snapshot,
+        genesis_head: &inputs.genesis_head,
+        chain: &chain,
         base: end.hash,
-        validators: end.validators.len().min(restore.site.max_validators()),
+        nodes: restore.target.nodes(restore.args),
+        default_nodes: end.validators.len().min(restore.site.max_validators()),
         epoch: restore.plan.epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
@@ -289,22 +197,27 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
             is_reached && restore.args.nodes.is_none(),
         )?;
     }
-    let Some(Height(floor)) = restore.promised_history().first() else {
-        return Ok(());
-    };
-    // The registry would otherwise take the blocks that the new validators start without for lost.
-    let loss = AcceptedLoss {
-        blocks: BlockRanges::of(spec.origin().first_block(), Height(floor - 1)),
-        restart: signed.record.number,
-    };
-    accept_loss(&staging.registry(), loss)
+    if !deferred.blocks.is_empty() {
+        // The registry would otherwise take the blocks that the new validators start without for lost.
+        let loss = AcceptedLoss {
+            blocks: BlockRanges::of(inputs.spec.origin().first_block(), Height(floor.0 - 1)),
+            restart: signed.record.number,
+        };
+        accept_loss(&staging.registry(), loss)?;
+    }
+    Ok(deferred)
 }
 
-/// Writes the files with which a chain is restarted on several machines.
+/// Writes the files from which each owner makes its own validator, or an operator a registry.
 pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<()> {
     let (inputs, files) = (Inputs::of(restore)?, restore.work.join("unpacked"));
     create_private_dir(&files)?;
-    inputs.assemble(restore, &files.join(CHAIN))?;
+    let floor = restore.plan.oldest_block(restore.survey.origin());
+    let chain = inputs.assemble(restore, &restore.work.join("chain"), floor)?;
+    let snapshot = files.join(CHAIN);
+    let mut file = File::create_new(&snapshot).at("create", &snapshot)?;
+    chain.stream_snapshot(&mut file, true)?;
+    file.sync_all().at("sync", &snapshot)?;
     copy_text(&inputs.genesis, &files.join(GENESIS))?;
     if let Some(backup) = restore.survey.registry_backup() {
         write_atomic(&files.join(REGISTRY), &backup.encrypted)?;
@@ -315,10 +228,16 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
             .try_for_each(|saved| settings::write(saved, &files.join("settings")))?;
     }
     fs::rename(&files, directory).at("rename to", directory)?;
+    // The chain may well run: these files also bring back a registry alone. `snapshot restart sign` looks for its nodes.
+    let addresses = restore.known_addresses();
+    let old_nodes = addresses
+        .iter()
+        .map(|url| format!(" --old-node {}", quoted(url)));
     output::note(&format!(
-        "Wrote {}, and started nothing. Only if the validators are lost too, restart from its snapshot with --epoch {} (docs/disasters.md).",
+        "Wrote {}, and started nothing. Only if the validators are lost too, restart from its snapshot with --epoch {}{} (docs/disasters.md).",
         directory.display(),
-        restore.plan.epoch.unwrap_or_default()
+        restore.plan.epoch.unwrap_or_default(),
+        old_nodes.collect::<String>()
     ));
     Ok(())
 }

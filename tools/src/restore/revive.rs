@@ -21,11 +21,12 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Restore,
+    pipeline::Restore,
     plan::{Procedure, survivors},
     site,
 };
 use crate::{
+    local::old_site,
     operate::decide,
     registry::backup::install,
     snapshot::{
@@ -33,9 +34,8 @@ use crate::{
         restart::{check_authority, read_json},
     },
     up::{
-        UpArgs,
-        new_site::{key_password, key_path, probe_authority_command},
-        old_site,
+        Startup,
+        keys::{key_password, key_path, probe_authority_command},
         ready::needs_take_over,
         staging::Staging,
     },
@@ -84,7 +84,7 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
             )
         })?;
     }
-    probe_authority_command(&restore.up).await?;
+    probe_authority_command(&restore.startup).await?;
     for url in &restore.args.old_node {
         if let Some(sign) = old_site::sign_of_life(restore.plan.end.genesis, url, true).await? {
             bail!("the old site is not off: {sign}");
@@ -132,7 +132,10 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
             )?;
         }
     }
-    let (file, password) = (key_path(&restore.up, staging)?, key_password(&restore.up)?);
+    let (file, password) = (
+        key_path(&restore.startup, staging)?,
+        key_password(&restore.startup)?,
+    );
     install(
         &directory,
         &file,
@@ -206,7 +209,7 @@ impl Decision {
     /// Passes the decision to the starting registry, once. It ends only with a refusal that is final.
     pub(super) async fn pass_on(
         &self,
-        up: &UpArgs,
+        up: &Startup,
         sources: &Sources,
     ) -> anyhow::Result<Infallible> {
         let (mut shown, started) = (None, Instant::now());

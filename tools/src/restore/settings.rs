@@ -5,7 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, absolute},
+    path::{Path, PathBuf, absolute},
 };
 
 use anyhow::{Context, ensure};
@@ -159,6 +159,23 @@ pub(super) fn apply(
     }
     sources.config = Some(SettingsFile::read(&file)?);
     Ok(())
+}
+
+/// Returns the site's file of restored settings. Where the backup has added none, it first writes the caller's own to it.
+///
+/// # Errors
+/// When the file cannot be written.
+pub(super) fn file_of(site: &SiteArgs, sources: &Sources) -> anyhow::Result<PathBuf> {
+    let directory = site.directory()?.join(RESTORED);
+    let file = directory.join(FILE);
+    if sources.config.as_ref().is_none_or(|used| used.path != file) {
+        let draft = Draft {
+            entries: sources.portable_entries(),
+            ..Draft::default()
+        };
+        draft.write(&directory)?;
+    }
+    Ok(file)
 }
 
 /// Writes the saved settings and their files into a directory that can be copied to other machines.

@@ -13,7 +13,7 @@ use crate::{
     },
     snapshot::disk::{self, DiskState},
     up::{
-        UpArgs, docker::volumes::Volumes, new_site::node_password, services, staging::Staging, stop,
+        Startup, docker::volumes::Volumes, keys::node_password, services, staging::Staging, stop,
     },
 };
 
@@ -25,7 +25,7 @@ pub(super) enum Site {
 
 impl Site {
     pub(super) fn open(
-        args: &UpArgs,
+        args: &Startup,
         sources: &Sources,
         is_read_only: bool,
     ) -> anyhow::Result<Self> {
@@ -53,7 +53,7 @@ impl Site {
     /// Returns the nodes that hold a chain, by their labels.
     pub(super) async fn disks(
         &self,
-        args: &UpArgs,
+        args: &Startup,
     ) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
         let home = match self {
             Self::Processes { home, .. } => home,
@@ -94,24 +94,25 @@ impl Site {
         }
     }
 
-    /// Stops whatever still runs, and checks that it can be started again.
-    pub(super) async fn stop(&self, args: &UpArgs) -> anyhow::Result<()> {
+    /// Stops whatever still runs.
+    pub(super) async fn stop(&self) -> anyhow::Result<()> {
         match self {
-            Self::Processes { home, .. } => {
-                stop::stop(home, true).await?;
-                Role::SERVICES
-                    .into_iter()
-                    .try_for_each(|role| services::check_port(args, role))
-            }
+            Self::Processes { home, .. } => stop::stop(home, true).await.map(drop),
             Self::Docker(volumes) => volumes.stop().await,
         }
+    }
+
+    /// Checks that the stopped site can be started again.
+    pub(super) fn check_ports(&self, args: &Startup) -> anyhow::Result<()> {
+        let mut roles = Role::SERVICES.into_iter().filter(|_| self.home().is_some());
+        roles.try_for_each(|role| services::check_port(args, role))
     }
 
     /// Replaces the site's data by what is staged and ready, keeps the old data, and removes the staging directory.
     pub(super) fn publish(
         &self,
         staging: &Staging,
-        args: &UpArgs,
+        args: &Startup,
         sources: &Sources,
     ) -> anyhow::Result<()> {
         match self {
@@ -122,7 +123,7 @@ impl Site {
 }
 
 /// Returns a client of a site's registry, if that runs. It takes no lock.
-pub(super) fn operator(args: &UpArgs, sources: &Sources) -> Option<RegistryClient> {
+pub(super) fn operator(args: &Startup, sources: &Sources) -> Option<RegistryClient> {
     let chain = match args.site.docker {
         true => LocalChain::containers(Some(&crate::local::docker::network(sources)))
             .ok()?

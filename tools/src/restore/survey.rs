@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::Branch;
-use axolotl_chain::Position;
+use axolotl_chain::{Holdings, Position};
 use axolotl_client::output;
 use axolotl_common::{CommitCertificate, Epoch, Frontier, Gap, Height, Origin, error_chain};
 use axolotl_registry::store::{self, Store, StoreCopy};
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     backup::stored::shortfall,
     snapshot::disk,
-    up::{UpArgs, new_site::node_password, ready::needs_take_over},
+    up::{Startup, keys::node_password, ready::needs_take_over},
 };
 
 /// What survives.
@@ -52,6 +52,20 @@ pub(super) struct Plan {
     pub(super) epoch: Option<Epoch>,
 }
 
+impl Plan {
+    /// Of a restart: what the source with the oldest blocks holds.
+    pub(super) fn holdings(&self) -> Option<&Holdings> {
+        let of_disk = self.disk.as_ref().map(|disk| &disk.state.holdings);
+        self.span.as_ref().map(|span| &span.holdings).or(of_disk)
+    }
+
+    /// Of a restart: the lowest block that comes back.
+    pub(super) fn oldest_block(&self, origin: Origin) -> Height {
+        let oldest = self.holdings().map(|holdings| holdings.oldest_block);
+        oldest.unwrap_or_default().max(origin.first_block())
+    }
+}
+
 /// Reads a copy of a store.
 fn load(copy: &StoreCopy, directory: &Path) -> anyhow::Result<Stored> {
     Store::restore(directory, copy)?;
@@ -63,7 +77,7 @@ impl Survey {
         site: &Site,
         registry: Option<PathBuf>,
         backup: Option<Backup>,
-        (args, up): (&RestoreArgs, &UpArgs),
+        (args, up): (&RestoreArgs, &Startup),
         sources: &Sources,
         work: &Path,
     ) -> anyhow::Result<Self> {
@@ -269,6 +283,7 @@ impl Survey {
             || args.height.is_some()
             || args.timeline.is_some()
             || args.unpack.is_some()
+            || args.no_start
             || self
                 .forked
                 .iter()
@@ -325,11 +340,8 @@ impl Survey {
             .chain(self.forked.iter().map(|disk| disk.position().epoch))
             .chain(of_stores)
             .chain(self.backup.as_ref().map(Backup::highest_epoch));
-        plan.epoch = Some(plan::restart_epoch(
-            &plan.end,
-            latest,
-            epochs.max().unwrap_or_default(),
-        )?);
+        let free = plan::restart_epoch(&plan.end, latest, epochs.max().unwrap_or_default())?;
+        plan.epoch = Some(args.epoch.map_or(free, Epoch));
         Ok(plan)
     }
 

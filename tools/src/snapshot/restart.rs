@@ -33,6 +33,7 @@ use super::{open_chain, parameters_of};
 use crate::{
     approvals::read_key,
     keys::{KeyPasswordArgs, check_data_dir},
+    up::old_site,
 };
 
 /// Steps of a restart.
@@ -83,6 +84,10 @@ pub struct SignArgs {
     /// Number of the new epoch. A second restart from one snapshot needs one above the last that the first reached.
     #[arg(long, value_name = "N")]
     pub epoch: Option<u64>,
+    /// JSON-RPC address of an old validator or gateway; repeat for each. Nothing is signed while one responds, or a node of the
+    /// chain runs on this machine.
+    #[arg(long, value_name = "URL")]
+    pub old_node: Vec<String>,
     /// Accept the loss of all blocks after the snapshot.
     #[arg(long)]
     pub accept_data_loss: bool,
@@ -325,6 +330,8 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         restart.appointment.as_ref(),
     )
     .context(name)?;
+    old_site::ensure_only(spec.chain.genesis, &args.old_node, &[], None).await?;
+    old_site::warn_if_unnamed(&args.old_node);
     let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);

@@ -1,14 +1,18 @@
 //! `axolotl snapshot serve`: gives a running chain the old blocks in a data directory or a snapshot.
 
 use std::{
+    fs::File,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_chain::stored::{KeptBlocks, StoredHistory};
+use axolotl_chain::{
+    older_blocks_in,
+    stored::{KeptBlocks, StoredHistory},
+};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
-use axolotl_common::{BlockRanges, NodeId, registry_api::HistoryWork, tokens::Token};
+use axolotl_common::{BlockRanges, Height, NodeId, registry_api::HistoryWork, tokens::Token};
 use axolotl_service::http_client::Trust;
 use axolotl_settings::Sources;
 use axolotl_storage::{DataDir, files::At};
@@ -71,13 +75,7 @@ pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()
             .await
             .with_context(|| path.display().to_string())?;
         let holds = history.holds();
-        let bar = output::long_bar(missing.within(&holds).count());
-        let progress = |left: &BlockRanges| {
-            bar.set_position(bar.length().unwrap_or(0).saturating_sub(left.count()));
-        };
-        let left = reader.serve(history, progress).await;
-        bar.finish_and_clear();
-        missing = left?;
+        missing = reader.serve(history).await?;
         served = work.missing.without(&missing);
         if served.is_empty() && args.managed.is_none() {
             bail!(
@@ -112,14 +110,19 @@ async fn open(
             spawn_blocking(move || KeptBlocks::open(&path, origin)).await??,
         ));
     }
+    let counted = File::open(&path).ok().and_then(older_blocks_in);
     let stream = file_stream(path, history::spec(registry).await?);
-    // Only the end of a snapshot says where its blocks begin.
+    // Without the count in its last record, only reading a snapshot to its end shows where its blocks begin.
     let survey = move || {
         let mut holds = BlockRanges::default();
         let read = stream(&mut |run| {
             holds = holds.with(&run.iter().map(|block| block.proof.height()).collect());
-            true
+            counted.is_none()
         });
+        if let Some((older, top)) = counted.zip(holds.last()) {
+            let oldest = Height(top.0.saturating_sub(older)).max(origin.first_block());
+            holds = BlockRanges::of(oldest, top);
+        }
         match read {
             Err(error) if holds.is_empty() => return Err(error),
             Err(error) => output::note(&format!("warning: {error}; using its {holds}")),

@@ -10,7 +10,7 @@ use axolotl_common::{
 use axolotl_settings::Role;
 use serde_json::{Value, json};
 
-use super::{UpArgs, ready::progress};
+use super::{Startup, ready::progress};
 use crate::status::spares_ready;
 
 /// A chain that takes transactions.
@@ -27,10 +27,10 @@ pub(super) struct Chain {
 
 impl Chain {
     /// Prints it as the arguments ask; `place` is the row that says where it runs.
-    pub(super) fn print(&self, args: &UpArgs, place: &str) -> anyhow::Result<()> {
+    pub(super) fn print(&self, args: &Startup, place: &str) -> anyhow::Result<()> {
         let has_history = args.plan.text(Role::Gateway, "HISTORY_URL").is_some();
         // A restore takes settings from its backup too.
-        if self.is_news && !args.is_restore && !has_history && !self.status.origin.is_zero() {
+        if self.is_news && !args.is_restore() && !has_history && !self.status.origin.is_zero() {
             output::note(&format!(
                 "Note: without HISTORY_URL, blocks and receipts before block {} are not served. Put it in a file for --config, \
                  which later starts remember, and restart the chain (docs/migration.md).",

@@ -8,25 +8,21 @@ mod advice;
 mod chain;
 pub(crate) mod check;
 pub(crate) mod docker;
-mod from_snapshot;
+pub(crate) mod from_snapshot;
+pub(crate) mod keys;
 mod liveness;
-pub(crate) mod new_site;
-pub(crate) mod old_site;
 mod prune;
 pub(crate) mod ready;
 pub(crate) mod services;
 pub(crate) mod staging;
 mod start;
+mod startup;
 pub(crate) mod stop;
 mod supervisor;
 mod table;
 mod template;
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use axolotl_client::{
     options::OutputArgs,
@@ -37,13 +33,14 @@ use axolotl_service::{
     signals,
     telemetry::{self, LogFormat},
 };
-use axolotl_settings::{self as settings, Faults, Plan, Service, Sources, marks::Foreign, value};
+use axolotl_settings::{self as settings, Faults, Service, Sources, value};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::docker::images::{BuildImagesArgs, run as build_images};
-use self::{check::TEMPLATE, from_snapshot::FromSnapshotArgs, start::Started};
+pub(crate) use self::startup::{Overrides, Startup};
+use self::{from_snapshot::FromSnapshotArgs, start::Started, startup::Starter};
 use crate::{
     local::{
         Environment, SiteArgs,
@@ -62,10 +59,10 @@ pub struct UpArgs {
     pub site: SiteArgs,
     /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
-    pub(crate) nodes: Option<u8>,
+    nodes: Option<u8>,
     /// Spares: synced nodes that replace a validator at once, 0 to 16. Saved for later starts [default: SPARE_NODES, or 0].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=i64::from(MAX_SPARES)))]
-    pub(crate) spares: Option<u8>,
+    spares: Option<u8>,
     /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
     /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
@@ -79,7 +76,7 @@ pub struct UpArgs {
     detach: bool,
     /// Print no progress and no table.
     #[arg(long)]
-    pub(crate) silent: bool,
+    silent: bool,
     /// JSON-RPC port for clients. Saved for later starts.
     #[arg(
         long,
@@ -88,7 +85,7 @@ pub struct UpArgs {
         value_name = "PORT"
     )]
     #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
-    pub(crate) port: u16,
+    port: u16,
     /// Port of the registry. Saved for later starts.
     #[arg(
         long,
@@ -97,13 +94,13 @@ pub struct UpArgs {
         value_name = "PORT"
     )]
     #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
-    pub(crate) registry_port: u16,
+    registry_port: u16,
     /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
     /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
     #[arg(long, default_value = "60s", value_parser = axolotl_client::options::time, value_name = "TIME")]
-    pub(crate) timeout: Duration,
+    timeout: Duration,
     #[command(flatten)]
     liveness: LivenessArgs,
     #[command(flatten)]
@@ -111,125 +108,13 @@ pub struct UpArgs {
     #[command(flatten)]
     colour: ColourArgs,
     #[command(flatten)]
-    restart: FromSnapshotArgs,
-    /// The caller's variables that are no settings of a service.
-    #[arg(skip)]
-    environment: Environment,
-    /// The settings of each role.
-    #[arg(skip)]
-    pub(crate) plan: Plan,
-    /// Whether a template was named, but no longer exists.
-    #[arg(skip)]
-    lost_template: bool,
-    /// Whether `axolotl restore` starts the chain, and sees to a takeover.
-    #[arg(skip)]
-    is_restore: bool,
+    pub(crate) restart: FromSnapshotArgs,
 }
 
 impl UpArgs {
-    /// Returns the arguments with which `axolotl restore` starts a site.
-    pub(crate) fn for_restore(site: &SiteArgs, sources: &Sources) -> anyhow::Result<Self> {
-        let mut values = sources.of(settings::Role::Launcher);
-        values.remove(TEMPLATE);
-        let given = Self::read(&values, sources)
-            .map_err(|faults| anyhow::anyhow!(faults.lines.join("\n")))?;
-        Ok(Self {
-            site: site.clone(),
-            genesis: None,
-            detach: true,
-            is_restore: true,
-            ..given
-        })
-    }
-
-    /// Returns the genesis template, if one was named.
-    fn template(&self) -> Option<&Path> {
-        let file = self
-            .genesis
-            .as_deref()
-            .filter(|file| !file.as_os_str().is_empty());
-        file.filter(|_| self.restart.from_snapshot.is_none())
-    }
-
-    /// Whether the start counts only once the registry heals again.
-    fn awaits_take_over(&self) -> bool {
-        self.is_restore || self.restart.from_snapshot.is_some()
-    }
-
-    /// Distributes the settings, with the flags that outrank them.
-    pub(crate) fn resolve(
-        &mut self,
-        settings: &mut Settings,
-        mut environment: Environment,
-    ) -> anyhow::Result<()> {
-        // An empty setting means "none". An empty flag is a shell variable that was not set.
-        let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
-            || settings
-                .sources
-                .config
-                .iter()
-                .chain(&settings.sources.env_file)
-                .any(|file| file.entries.iter().any(|entry| entry.name == TEMPLATE));
-        anyhow::ensure!(
-            has_setting
-                || self
-                    .genesis
-                    .as_ref()
-                    .is_none_or(|file| !file.as_os_str().is_empty()),
-            "--genesis is empty; name a file, or omit the flag for a development chain"
-        );
-        template::locate(self, &mut settings.sources)?;
-        self.timeout = self
-            .timeout
-            .saturating_add(template::loading_time(self.template()));
-        let template = self.template().map(std::path::absolute).transpose()?;
-        let ports = [
-            ("GATEWAY_PORT", &mut self.port),
-            ("REGISTRY_PORT", &mut self.registry_port),
-        ];
-        for ((name, port), saved) in ports
-            .into_iter()
-            .zip(self.site.ports(&settings.sources).into_iter().flatten())
-        {
-            if settings
-                .sources
-                .get(settings::Role::Launcher, name)
-                .is_none()
-            {
-                *port = saved;
-            }
-        }
-        for (name, flag) in [
-            ("GATEWAY_PORT", Some(self.port.to_string())),
-            ("REGISTRY_PORT", Some(self.registry_port.to_string())),
-            ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
-            ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
-            (
-                "GENESIS_TEMPLATE_FILE",
-                template.map(|file| file.to_string_lossy().into_owned()),
-            ),
-        ] {
-            flag.into_iter()
-                .for_each(|value| settings.sources.set(name, value));
-        }
-        self.plan = self.site.plan(settings)?;
-        let catalogue = &settings.sources.catalogue;
-        let is_setting = |name: &str| {
-            let name = name.trim_start_matches('\u{feff}');
-            let has = |role| catalogue.has(role, name);
-            name == "AXOLOTL_CONFIG"
-                || (!catalogue.is::<Foreign>(name) && settings::Role::SERVICES.into_iter().any(has))
-        };
-        environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
-        self.environment = environment;
-        Ok(())
-    }
-
-    /// Prints progress, unless that is turned off.
-    pub(crate) fn note(&self, text: &str) {
-        if !self.silent && !self.output.json {
-            output::note(text);
-        }
+    /// Whether the chain is to be restarted from a snapshot, which is the work of [`restore`](crate::restore::from_snapshot).
+    pub fn restarts(&self) -> bool {
+        self.restart.from_snapshot.is_some()
     }
 }
 
@@ -304,37 +189,36 @@ pub struct PruneArgs {
 /// # Errors
 /// When the chain does not start; the message says what is in the way.
 pub async fn run(
-    mut args: UpArgs,
+    args: UpArgs,
     mut settings: Settings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    if !args.site.docker {
-        args.site.home()?.check_owner()?;
-    }
-    args.resolve(&mut settings, environment)?;
+    let startup = Startup::of(args, &mut settings, environment)?;
+    Box::pin(launch(startup, &settings)).await
+}
+
+/// Does what [`run`] does once the settings are resolved.
+pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result<ExitCode> {
     if args.site.docker {
-        Box::pin(docker::start::run(&args, &settings)).await?;
+        Box::pin(docker::start::run(&args, settings)).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    // A snapshot has its own number of validators, which is not known yet: assume the least that the settings allow.
-    let least = || {
-        args.plan
-            .text(settings::Role::Registry, "MIN_NODES")
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(1)
-    };
+    let home = args.site.home()?;
+    // A restart has its own number of validators.
+    let restored = home
+        .validators()
+        .filter(|_| args.starter == Starter::FromSnapshot);
     let nodes = args
         .nodes
-        .or_else(|| args.restart.from_snapshot.is_some().then(least));
+        .or(restored.and_then(|count| count.try_into().ok()));
     report(
         &args.plan.findings,
-        check::faults(&settings, &args.site, &args.plan, nodes)?,
+        check::faults(settings, &args.site, &args.plan, nodes)?,
     )?;
     let values = settings::Role::SERVICES
         .into_iter()
         .flat_map(|role| args.plan.of(role).values());
     launch::withhold_descriptors(values.map(|value| value.text.as_str()));
-    let home = args.site.home()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut signalled = async || {
@@ -380,7 +264,7 @@ pub async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-async fn stop_quietly(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
+async fn stop_quietly(home: &Home, args: &Startup) -> anyhow::Result<()> {
     let _lock = home.lock("stop")?;
     stop::stop(home, args.silent || args.output.json)
         .await
@@ -388,7 +272,7 @@ async fn stop_quietly(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
 }
 
 /// Shows the chain, and keeps it supervised, until the chain is stopped by others.
-async fn attend(home: &Home, args: &UpArgs, started: &Started) -> anyhow::Result<()> {
+async fn attend(home: &Home, args: &Startup, started: &Started) -> anyhow::Result<()> {
     let mut table = (!args.silent && !args.output.json)
         .then(|| table::Table::new(started, args.colour.on()))
         .transpose()?;

@@ -15,7 +15,7 @@ use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    UpArgs, advice,
+    Startup, advice,
     services::{Services, exit_error, log_tail},
 };
 use crate::{
@@ -52,12 +52,12 @@ const TAKE_OVER_NEEDED: &str = "take_over_needed";
 /// At once when only an operator can help, else after the timeout.
 pub(super) async fn wait(
     home: &Home,
-    args: &UpArgs,
+    args: &Startup,
     services: &mut Services,
 ) -> anyhow::Result<(StatusResponse, String)> {
     let started = Instant::now();
     let (mut reported, mut revived) = (BTreeSet::new(), BTreeSet::new());
-    if args.awaits_take_over() {
+    if args.is_restored() {
         reported.insert(TAKE_OVER_NEEDED.to_owned());
     }
     let (mut exited, mut shown) = (BTreeSet::new(), BTreeSet::new());
@@ -77,7 +77,7 @@ pub(super) async fn wait(
             // A restore delivers the old blocks next, and reports those that it lacks.
             status
                 .warnings
-                .retain(|warning| !args.is_restore || warning.code != HISTORY_MISSING);
+                .retain(|warning| !args.is_restored() || warning.code != HISTORY_MISSING);
             for warning in &status.warnings {
                 if let Some(remedy) = advice::for_obstacle(home, warning) {
                     bail!("{} ({}).\n{remedy}", warning.message, warning.code);
@@ -87,7 +87,7 @@ pub(super) async fn wait(
             if let Some(recovery) = status
                 .recovery
                 .as_ref()
-                .filter(|_| !args.is_restore && started.elapsed() >= UNFIT_GRACE)
+                .filter(|_| !args.is_restore() && started.elapsed() >= UNFIT_GRACE)
                 && let Some(advice) = recovery
                     .advice
                     .as_ref()
@@ -102,7 +102,7 @@ pub(super) async fn wait(
             problems = problems_of(status);
             let is_whole = match needs_take_over(status) {
                 // No missing node is replaced before a takeover. New validators need none, so the warning passes.
-                true => !args.awaits_take_over(),
+                true => !args.is_restored(),
                 false => has_target_nodes(status, |_| false),
             };
             if is_whole && status.consensus_possible {
@@ -158,7 +158,7 @@ fn follow_restart(
 
 /// Has the registry start the stopped validators of a halted chain, each one once.
 async fn revive(
-    args: &UpArgs,
+    args: &Startup,
     registry: &Member,
     status: &StatusResponse,
     revived: &mut BTreeSet<NodeId>,
@@ -237,7 +237,7 @@ pub(super) fn problems_of(status: &StatusResponse) -> Vec<(String, String)> {
 
 fn timeout_text(
     home: &Home,
-    args: &UpArgs,
+    args: &Startup,
     status: Option<&StatusResponse>,
     problems: &[(String, String)],
 ) -> String {

@@ -20,7 +20,7 @@ use axolotl_settings::{
 use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 use tokio::{net::TcpStream, time::sleep};
 
-use super::{UpArgs, stop, supervisor};
+use super::{Startup, stop, supervisor};
 use crate::local::{
     home::{Description, FORMING_TEMPLATE, Home},
     launch::{Environment, Launch},
@@ -45,7 +45,7 @@ pub(super) struct Services {
 /// When a service exits at its start. Those that run are supervised even then.
 pub(super) async fn ensure(
     home: &Home,
-    args: &UpArgs,
+    args: &Startup,
     description: &Description,
 ) -> anyhow::Result<Services> {
     let runs = |role| members::find(home, role).is_some();
@@ -86,8 +86,7 @@ pub(super) async fn ensure(
     if runs(Role::Supervisor) {
         return services;
     }
-    let supervised =
-        supervisor::spawn(home, &args.environment, args.liveness.liveness_timeout).await;
+    let supervised = supervisor::spawn(home, &args.environment, args.liveness_timeout).await;
     let services = services?;
     supervised.map(|()| services)
 }
@@ -179,7 +178,7 @@ pub(super) fn log_tail(path: &Path, log_from: u64) -> String {
 /// Describes a subcommand that runs in the home, with the settings of a role.
 pub(super) fn in_home(
     home: &Home,
-    args: &UpArgs,
+    args: &Startup,
     role: settings::Role,
     words: &[&str],
 ) -> anyhow::Result<Launch> {
@@ -216,7 +215,7 @@ pub(super) fn of_registry(
     ])
 }
 
-fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Result<Launch> {
+fn registry(home: &Home, args: &Startup, description: &Description) -> anyhow::Result<Launch> {
     let mut launch = in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
     let of_nodes = args.plan.of(settings::Role::Node).iter();
     launch.set(
@@ -244,7 +243,7 @@ fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Re
     Ok(launch)
 }
 
-fn gateway(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Result<Launch> {
+fn gateway(home: &Home, args: &Startup, description: &Description) -> anyhow::Result<Launch> {
     let mut launch = in_home(home, args, settings::Role::Gateway, &["gateway"])?;
     let registry = match members::find(home, Role::Registry) {
         Some(running) => running.address,
@@ -287,7 +286,7 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
     findings
 }
 
-fn host(args: &UpArgs, role: Role) -> IpAddr {
+fn host(args: &Startup, role: Role) -> IpAddr {
     let named = role
         .of_settings()
         .and_then(|role| args.plan.text(role, "BIND_ADDR")?.parse().ok());
@@ -295,7 +294,7 @@ fn host(args: &UpArgs, role: Role) -> IpAddr {
 }
 
 /// Checks that the port for a new service is free; else says which chain has it.
-pub(crate) fn check_port(args: &UpArgs, role: Role) -> anyhow::Result<()> {
+pub(crate) fn check_port(args: &Startup, role: Role) -> anyhow::Result<()> {
     let (port, setting) = match role {
         Role::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
         _ => (args.port, "--port or GATEWAY_PORT"),

@@ -18,7 +18,7 @@ use axolotl_client::output;
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
 
-use super::UpArgs;
+use super::Startup;
 use crate::{
     local::{
         SiteArgs,
@@ -115,7 +115,7 @@ impl Staging {
     }
 
     /// Moves what is ready into a home, the registry last. Each step can be repeated.
-    pub(crate) fn publish(&self, home: &Home, args: &UpArgs) -> anyhow::Result<()> {
+    pub(crate) fn publish(&self, home: &Home, args: &Startup) -> anyhow::Result<()> {
         if let Some(signed) = self.restart()? {
             home.describe(&Description {
                 nodes: signed.record.members.len(),

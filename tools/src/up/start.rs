@@ -8,10 +8,11 @@ use axolotl_settings::Sources;
 use axolotl_storage::files::{copy_text, remove_if_there};
 
 use super::{
-    UpArgs, advice,
+    Startup, advice,
     chain::Chain,
-    from_snapshot, ready,
+    ready,
     services::{self, Services},
+    staging::Staging,
     stop, template,
 };
 use crate::{
@@ -40,13 +41,13 @@ pub(super) struct Started {
 /// When something is in the way, or the chain is not ready in time.
 pub(super) async fn start(
     home: &Home,
-    args: &UpArgs,
+    args: &Startup,
     sources: &Sources,
 ) -> anyhow::Result<Started> {
     let begun = Instant::now();
     let _lock = home.lock("start")?;
     home.check_readable()?;
-    Box::pin(from_snapshot::prepare(home, args)).await?;
+    Staging::of(&args.site)?.check_absent(home.has_store())?;
     let (known, genesis) = (home.description(), home.genesis());
     let made = home.validators();
     let asked = args.nodes.map(usize::from);

@@ -17,7 +17,7 @@ use axolotl_storage::{
     genesis_file::is_large,
 };
 
-use super::{UpArgs, docker};
+use super::{Startup, docker};
 use crate::local::home::PIPED_TEMPLATE;
 
 /// Bytes of a large template that registry and validators read and store in a second, on two shared cores and with a margin.
@@ -27,7 +27,7 @@ const BYTES_PER_SECOND: u64 = 256 << 10;
 ///
 /// # Errors
 /// When the pipe is empty, or cannot be copied.
-pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result<()> {
+pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Result<()> {
     let Some(file) = args
         .genesis
         .as_deref()
@@ -67,7 +67,7 @@ pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result
     Ok(())
 }
 
-fn has_chain(args: &UpArgs, sources: &Sources) -> anyhow::Result<bool> {
+fn has_chain(args: &Startup, sources: &Sources) -> anyhow::Result<bool> {
     if args.site.docker {
         return docker::start::has_chain(sources);
     }
@@ -87,7 +87,7 @@ pub(super) fn loading_time(file: Option<&Path>) -> Duration {
 /// # Errors
 /// When the chain was made from another template, or no chain may be made from this one.
 pub(super) fn check(
-    args: &UpArgs,
+    args: &Startup,
     file: Option<&Path>,
     chain: Option<&GenesisDocument>,
 ) -> anyhow::Result<()> {

@@ -21,7 +21,7 @@ use super::absolute;
 use crate::archiver::ArchiverCommand;
 
 /// This program, even after its file was replaced.
-const OWN_IMAGE: &str = "/proc/self/exe";
+pub(crate) const OWN_IMAGE: &str = "/proc/self/exe";
 /// Where the Compose file mounts the host's directory.
 const COMPOSE_MOUNT: &str = "/backup";
 /// Longest interval that `axolotl backup --every` takes.

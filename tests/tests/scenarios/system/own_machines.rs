@@ -232,6 +232,7 @@ async fn four_machines_with_a_registry_and_accounts_of_their_own() -> anyhow::Re
         replaces_one(&mut machines, title).await?;
     }
     restarts_from_a_snapshot(&mut machines).await?;
+    restores_a_backup(&mut machines).await?;
     machines.finish().await
 }
 
@@ -322,7 +323,7 @@ async fn replaces_one(machines: &mut Machines, title: &str) -> anyhow::Result<()
 
 /// Loses all machines but the one with the copies, and follows the section about that.
 async fn restarts_from_a_snapshot(machines: &mut Machines) -> anyhow::Result<()> {
-    for step in &section(LOST, "The whole site was lost")? {
+    for step in &section(LOST, "Restart with keys that never move")? {
         match step.mark.as_deref().unwrap_or_default() {
             "end 3" => machines.end(3).await.map(drop)?,
             "the site is lost" => {
@@ -347,4 +348,25 @@ async fn restarts_from_a_snapshot(machines: &mut Machines) -> anyhow::Result<()>
         }
     }
     Ok(())
+}
+
+/// Loses every machine but for a backup, and follows the section about that.
+async fn restores_a_backup(machines: &mut Machines) -> anyhow::Result<()> {
+    let first_block = "axolotl block 1 --json | jq -re .hash";
+    let expected = machines.run(4, first_block).await?;
+    let back_up = "cd ~ && echo 'a password' >backup.pass
+        axolotl backup SOURCE --password-file backup.pass --data-dir axolotl/registry-data";
+    machines.until(9, back_up, READY).await?;
+    for number in [1, 2, 3, 4, 9] {
+        machines.kill(number).await?;
+        std::fs::remove_dir_all(machines.home_of(number).join("axolotl"))?;
+    }
+    for step in &section(LOST, "The whole site was lost")? {
+        follow(machines, step)
+            .await
+            .with_context(|| at(LOST, step))?;
+    }
+    wait_for(machines, "node4", Role::Validator, READY).await?;
+    let is_back = format!("test $({first_block}) = {expected}");
+    machines.until(4, &is_back, READY).await
 }

@@ -252,3 +252,23 @@ async fn leftover_segments_and_packs_do_not_keep_a_new_archive_out() {
     fs::remove_dir_all(fixture.path.join("bases")).unwrap();
     create().unwrap();
 }
+
+/// `AXOLOTL_TEST_SEGMENTS=43000` makes it a busy day.
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_segments_leave_one_object_for_many() {
+    let count = std::env::var("AXOLOTL_TEST_SEGMENTS").map_or(200, |text| text.parse().unwrap());
+    let fixture = Fixture::new(2);
+    let (chain, last) = (&fixture.chain, count + 2);
+    let mut writer = fixture.writer(chain);
+    for height in 3..=last {
+        grow_by(chain, height, VOTERS);
+        write(&mut writer, chain, height);
+    }
+    put_state(&fixture);
+    assert_eq!(fixture.catalog().segments.len() as u64, count);
+    let packs = pack(&fixture, chain, 1, last);
+    assert_eq!(expire(&fixture), (vec![last], 0));
+    println!("{count} segments have left {} packs", packs.len());
+    assert!(packs.len() as u64 * 100 <= count);
+    check(&fixture, chain, &packs);
+}

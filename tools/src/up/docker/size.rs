@@ -10,13 +10,13 @@ use super::project::{Compose, SERVICES};
 use crate::{
     local::SiteArgs,
     snapshot::restart::read_chain,
-    up::{UpArgs, new_site::node_password, staging::Staging},
+    up::{Startup, keys::node_password, staging::Staging},
 };
 
 const SETTING: &str = "GENESIS_NODES";
 
 /// Records the services of a staged chain, and the size that it grows back to. It can be repeated.
-pub(super) fn record(staging: &Staging, args: &UpArgs, compose: &Compose) -> anyhow::Result<()> {
+pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> anyhow::Result<()> {
     let is_given = |name: &str| args.plan.text(Role::Registry, name).is_some();
     if is_given(SETTING) && !staging.record().exists() {
         return Ok(());

@@ -34,7 +34,7 @@ use crate::{
     settings::{Settings, report},
     status::gateway::GatewayStatus,
     up::{
-        UpArgs,
+        Startup,
         chain::Chain,
         check,
         ready::{await_archiver, needs_take_over, problems_of, progress},
@@ -54,14 +54,9 @@ pub(in crate::up) fn has_chain(sources: &axolotl_settings::Sources) -> anyhow::R
 }
 
 /// Starts the chain unless it runs, and prints how to reach it.
-pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Result<()> {
+pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::Result<()> {
     let started = Instant::now();
-    let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
-    ensure!(
-        args.restart.from_snapshot.is_none(),
-        Usage(unsupported.to_owned())
-    );
-    let mut plan = match args.is_restore {
+    let mut plan = match args.is_restore() {
         true => restored_plan(args, settings.clone())?,
         false => args.plan.clone(),
     };
@@ -112,7 +107,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     }
 
     let registry = await_registry(&project, args.timeout).await?;
-    if args.is_restore && !is_news {
+    if args.is_restore() && !is_news {
         survivors::start(&project, &compose, &registry, settings, variables).await?;
     }
     let (status, gateway) = wait(args, &project, &registry).await?;
@@ -164,7 +159,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
 }
 
 /// Distributes the settings of a chain that a restore has just put in place.
-fn restored_plan(args: &UpArgs, mut settings: Settings) -> anyhow::Result<Plan> {
+fn restored_plan(args: &Startup, mut settings: Settings) -> anyhow::Result<Plan> {
     size::recall(&args.site, &mut settings.sources)?;
     // Compose cannot mount a template that was lost with the site, and the chain no longer needs it.
     let template = args.plan.text(Role::Registry, check::TEMPLATE);
@@ -210,7 +205,7 @@ fn running_value(
 
 /// Gets ports, socket and images ready; returns the services to start.
 fn prepare(
-    args: &UpArgs,
+    args: &Startup,
     project: &Project,
     compose: &Compose,
     is_kept: bool,
@@ -309,7 +304,7 @@ fn check_running(project: &Project) -> anyhow::Result<()> {
 }
 
 async fn wait(
-    args: &UpArgs,
+    args: &Startup,
     project: &Project,
     registry: &RegistryClient,
 ) -> anyhow::Result<(StatusResponse, GatewayStatus)> {
@@ -333,7 +328,7 @@ async fn wait(
                 .into_iter()
                 .map(|(_, text)| text)
                 .collect();
-            let is_waiting = args.awaits_take_over() && needs_take_over(&status);
+            let is_waiting = args.is_restored() && needs_take_over(&status);
             if !is_waiting && has_target_nodes(&status, |_| false) && status.consensus_possible {
                 let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     local::docker::client::{docker, list},
     snapshot::disk::DiskState,
-    up::{UpArgs, staging::Staging},
+    up::{Startup, staging::Staging},
 };
 
 /// The volumes of a chain, locked against other starts and stops.
@@ -39,7 +39,7 @@ impl Volumes {
     /// Most validators of a restart. The registry adds the others afterwards.
     pub(crate) const MAX_VALIDATORS: usize = SERVICES;
 
-    pub(crate) fn open(args: &UpArgs, sources: &Sources) -> anyhow::Result<Self> {
+    pub(crate) fn open(args: &Startup, sources: &Sources) -> anyhow::Result<Self> {
         let project = Project::lock(sources)?;
         args.note(&format!(
             "Reading the volumes of the network {} …",
@@ -109,7 +109,7 @@ impl Volumes {
     pub(crate) fn publish(
         &self,
         staging: &Staging,
-        args: &UpArgs,
+        args: &Startup,
         sources: &Sources,
     ) -> anyhow::Result<()> {
         if staging.registry().exists() {
@@ -140,7 +140,7 @@ impl Volumes {
         Ok(())
     }
 
-    fn replace(&self, staging: &Staging, args: &UpArgs) -> anyhow::Result<()> {
+    fn replace(&self, staging: &Staging, args: &Startup) -> anyhow::Result<()> {
         let project = &self.project;
         // Somebody may have run Compose since an interruption.
         stop::remove_containers(project)?;

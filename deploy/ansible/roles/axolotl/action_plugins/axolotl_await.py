@@ -29,9 +29,9 @@ APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
 def is_healthy_enough(status: Json) -> bool:
-    """This run may be what repairs certificates or the backup. Earlier releases list no failed checks."""
+    """This run may be what repairs certificates or the backup, and old blocks can take hours. Earlier releases list no failed checks."""
     codes = [check["code"] for check in status.get("failed_checks", [])]
-    return bool(codes) and all(code.startswith(("certificate_", "backup_")) for code in codes)
+    return bool(codes) and all(code.startswith(("certificate_", "backup_", "history_restoring")) for code in codes)
 
 
 def is_archived(status: Json, height: Any) -> bool:
@@ -46,6 +46,18 @@ def has_history(status: Json, _: Any) -> bool:
     return is_archived(status, 1) and bool(status["archive"].get("oldest_block", 0) <= oldest)
 
 
+def has_old_blocks(status: Json, _: Any) -> bool:
+    """No old block is missing, and no healthy node is still copying them."""
+    tasks = [(node.get("catching_up") or {}).get("step") for node in status["nodes"].values() if node["is_healthy"]]
+    return "history" not in tasks and not any(warning["code"].startswith("history_") for warning in status.get("warnings", []))
+
+
+def oldest_blocks(status: Json) -> int:
+    """A number that falls while nodes or the archive get old blocks."""
+    holders = [*status.get("nodes", {}).values(), status.get("archive") or {}]
+    return sum(int(holder.get("oldest_block") or 0) for holder in holders)
+
+
 # Conditions on the status, each with its `subject`.
 GOALS: dict[str, Callable[[Json, Any], bool]] = {
     "formed": lambda status, _: bool(status.get("genesis_hash")),
@@ -54,7 +66,10 @@ GOALS: dict[str, Callable[[Json, Any], bool]] = {
     "unseated": lambda status, zone: all(node["role"] != "validator" for node in status["nodes"].values() if node.get("zone") == zone),
     "archived": is_archived,
     "history": has_history,
+    "old_blocks": has_old_blocks,
 }
+# These take longer on an older chain, so their timeout counts from the last progress.
+LONG_GOALS = ("history", "old_blocks")
 
 
 class ActionModule(Action):
@@ -62,7 +77,7 @@ class ActionModule(Action):
         seconds, goal = int(self.variable("axolotl_timeout")), arguments.get("goal")
         deadline, line = time.monotonic() + seconds, [*AXOLOTL, *shlex.split(arguments.get("command", "status")), "--json"]
         can_approve = bool(self.variable("axolotl_offline_keys"))
-        endpoints, fault, expects_move = cycle(ENDPOINTS), "", can_approve
+        endpoints, fault, expects_move, oldest = cycle(ENDPOINTS), "", can_approve, 0
         while True:
             if can_approve:
                 wait = APPROVAL_WAIT if expects_move else HEARTBEAT_WAIT
@@ -78,6 +93,10 @@ class ActionModule(Action):
                 return {"answer": answer}
             if answer.get("state") == "failed":
                 return {"failed": True, "answer": answer, "msg": f"{result['stderr']}\n{fault}".strip()}
+            if goal in LONG_GOALS and answer:
+                if oldest_blocks(answer) < oldest:
+                    deadline = time.monotonic() + seconds
+                oldest = oldest_blocks(answer)
             if time.monotonic() > deadline:
                 causes = [result.get("stderr"), *(warning["message"] for warning in answer.get("warnings", [])), fault]
                 return {"failed": True, "answer": answer, "msg": [f"Timed out after {seconds} s.", *filter(None, causes)]}

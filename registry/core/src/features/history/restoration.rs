@@ -270,6 +270,15 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     wanted
 }
 
+/// Whether some blocks are missing, and no reader offers any.
+pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
+    let (state, own) = (&cluster.kernel, &cluster.restoration);
+    let verdicts = state.verdicts(now);
+    let missing = Census::of(state, &verdicts, now).map(|census| census.unserved());
+    let missing = missing.unwrap_or_default().without(own.accepted());
+    !missing.is_empty() && own.offers(now).next().is_none()
+}
+
 /// Takes the offer of a reader, which `is_managed` if the runtime started it. Returns the answer without a request; `None` while
 /// the registry cannot tell what is missing.
 pub(crate) fn offer(

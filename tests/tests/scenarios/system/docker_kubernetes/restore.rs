@@ -63,7 +63,7 @@ pub(super) async fn lose_the_site(cluster: &KubernetesCluster) -> anyhow::Result
         let voters: Vec<_> = cluster.voters().await?.into_values().collect();
         checks::all_present(&voters, &receipts).await
     };
-    has_receipts().await?;
+    wait::until_polling("the old blocks", AGAIN, POLL, &has_receipts).await?;
 
     cluster
         .deploy_chart(

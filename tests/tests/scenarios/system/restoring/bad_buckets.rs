@@ -9,20 +9,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
+use axolotl_common::Height;
 use axolotl_tests::{
     Dice,
     cluster::START,
     load,
+    old_history::OldHistory,
+    processes::{self, Signal},
     s3::{KEY_IDS, S3Server},
+    wait,
 };
 
 use self::proxy::{Fault, MESSAGE, Proxy};
 use super::{
-    CONSENTS, Shell,
+    COMMAND, CONSENTS, Shell, archivers,
+    bad_archives::heights_of,
     buckets::{add_ballast, write_heavy_template},
     check_history, client, history, lose_site,
-    packs::write_history,
+    packs::{interrupt, write_history},
     voters,
 };
 
@@ -71,6 +77,26 @@ impl Weather {
     }
 }
 
+/// Returns the keys of the packs that hold a block, and are not cut down to a few bytes.
+async fn packs_with(s3: &S3Server, height: u64) -> anyhow::Result<Vec<String>> {
+    let listing = s3.listing().await?;
+    let packs = listing.split("<Contents>").skip(1).filter_map(|object| {
+        let field = |name| object.split_once(&format!("<{name}>"))?.1.split('<').next();
+        let (key, size) = (field("Key")?, field("Size")?.parse::<u64>().ok()?);
+        let holds = heights_of(key.as_ref())?.contains(&height);
+        (key.contains("/packs/") && holds && size > 100).then(|| key.to_owned())
+    });
+    Ok(packs.collect())
+}
+
+fn kill_archivers(shell: &Shell) -> anyhow::Result<()> {
+    for pid in archivers(shell)? {
+        // It fails only if the process has exited.
+        let _ = processes::signal(pid, Signal::KILL);
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> anyhow::Result<()> {
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);
@@ -82,6 +108,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         ("PUT", "partNumber=2", EXPIRED),
         ("POST", "uploadId=", Fault::Reset),
         ("PUT", "/packs/", Fault::Reset),
+        ("PUT", "/packs/", Fault::Stall),
     ];
     let weather = Arc::new(Mutex::new(Weather {
         dice: Dice::new("bad buckets"),
@@ -104,7 +131,18 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     // Only after the first base does all the ballast go into one pack, of several parts.
     shell.archived(old.last).await?;
     add_ballast(&gateway).await?;
-    shell.run(&format!("backup {url} {SECRETS}")).await?;
+    // The archiver dies in the middle of a pack.
+    let backup = format!("backup {url} {SECRETS}");
+    let mut command = shell.command(&backup)?.spawn()?;
+    wait::until("a stalled pack", COMMAND, async || {
+        let script = weather.lock().unwrap().script.clone();
+        ensure!(script.iter().all(|(_, part, _)| *part != "/packs/"));
+        Ok(())
+    })
+    .await?;
+    command.kill().await?;
+    kill_archivers(&shell)?;
+    shell.run(&backup).await?;
     let last = shell.archive_transfer(&gateway).await?.block_number;
     let expected = history(&gateway, shell.archived(last).await?).await?;
     lose_site(&shell).await?;
@@ -121,6 +159,43 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         .await?;
     check_history(&client(&voters(&shell, 1, &[]).await?[0])?, &expected).await?;
     old.check(&gateway).await?;
+
+    // The new timeline repairs the packs of its parent.
+    let mut dice = Dice::new("bad buckets: packs");
+    for content in [None, Some("rotten")] {
+        let height = dice.pick(&Vec::from_iter(1..=old.last));
+        for key in packs_with(&s3, height).await? {
+            s3.replace(&key, content).await?;
+        }
+        // It checks the archive when it opens it.
+        kill_archivers(&shell)?;
+        wait::until("the repair", COMMAND, async || {
+            ensure!(!packs_with(&s3, height).await?.is_empty());
+            Ok(())
+        })
+        .await?;
+    }
+    let newer = OldHistory::write(&gateway, &Account::dev(4), 5).await?;
+    let last = shell.archived(newer.last).await?;
+    wait::until("the status to vouch for all", COMMAND, async || {
+        let archive = shell.status().await?.archive.context("no archive")?;
+        ensure!(archive.oldest_block == Some(Height(1)), "{archive:?}");
+        Ok(())
+    })
+    .await?;
+    let expected = history(&gateway, last).await?;
+    lose_site(&shell).await?;
+
+    // Neither the command nor the first archiver finishes the history.
+    interrupt(&shell, &format!("restore {url} {SECRETS}"), &gateway).await?;
+    shell.run("down").await?;
+    shell.run("BACKFILL_RATE=1000 up --detach").await?;
+    wait::until("the history", COMMAND, async || {
+        check_history(&gateway, &expected).await
+    })
+    .await?;
+    old.check(&gateway).await?;
+    newer.check(&gateway).await?;
     let unused = weather.lock().unwrap().script.clone();
     ensure!(unused.is_empty(), "no request met {unused:?}");
     shell.run("down").await?;

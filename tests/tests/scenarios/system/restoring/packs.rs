@@ -36,7 +36,7 @@ fn holding(shell: &Shell, directory: &str, height: u64) -> anyhow::Result<Vec<Pa
 }
 
 /// Waits until packs hold every block up to `last`.
-async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
+pub(super) async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
     wait::until("the packs", COMMAND, async || {
         for height in 1..=last {
             ensure!(
@@ -55,7 +55,11 @@ async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
 }
 
 /// Kills a restore as soon as it says that the chain takes transactions. Checks that it does, and that the status shows what is missing.
-async fn interrupt(shell: &Shell, restore: &str, gateway: &JsonRpc) -> anyhow::Result<()> {
+pub(super) async fn interrupt(
+    shell: &Shell,
+    restore: &str,
+    gateway: &JsonRpc,
+) -> anyhow::Result<()> {
     let mut command = shell.command(&format!("BACKFILL_RATE=2 {restore} {CONSENTS}"))?;
     let mut child = command.stderr(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stderr.as_mut().context("no output")?).lines();

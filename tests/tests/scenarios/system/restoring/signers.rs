@@ -92,7 +92,7 @@ async fn restore_approved(
     Ok(())
 }
 
-fn create_claims(shell: &Shell, mounts: &str) -> anyhow::Result<()> {
+pub(super) fn create_claims(shell: &Shell, mounts: &str) -> anyhow::Result<()> {
     for claim in ["node1", "registry"] {
         fs::create_dir_all(shell.path(mounts).join(claim))?;
     }

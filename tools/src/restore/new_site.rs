@@ -1,4 +1,4 @@
-//! Stages new validators and their registry, which continue a lost chain from a snapshot (decision 20).
+//! Stages new validators and their registry, which continue a lost chain from its last surviving block (decision 20).
 //!
 //! Once the restart record is signed, a repeated command resumes with the same keys, so approvals of the record stay valid.
 
@@ -6,38 +6,35 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
-    Appointment, Hash, KeyPair, Member, NodeId, SignedRecord, key_file,
+    Appointment, Hash, Member, NodeId, SignedRecord, key_file,
     recovery::{RestartFault, check_restart},
 };
 use axolotl_ledger::ChainSpec;
-use axolotl_registry::signing::{AuthorityKey, SigningCommand};
+use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_server::adopt::{Credentials, adopt, adopt_outside, adopt_restart};
-use axolotl_service::{
-    password::{Password, of_keys},
-    user_file,
-};
 use axolotl_settings::Role;
-use axolotl_storage::files::{
-    copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic,
+use axolotl_storage::{
+    files::{copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic},
+    genesis_file::GenesisHead,
 };
 use serde::Serialize;
-use zeroize::Zeroizing;
 
-use super::{UpArgs, staging::Staging};
+use super::trees::{copy_tree, move_entries};
 use crate::{
     backup::single::GENESIS,
-    keys::KeyPasswordArgs,
     local::home::quoted,
-    snapshot::{
-        self,
-        restart::{self, Restart, read_json},
+    snapshot::restart::{self, Restart, read_json},
+    up::{
+        Startup,
+        keys::{key_password, key_path, node_password},
+        staging::Staging,
     },
 };
 
 /// The key that signs the restart.
-pub(crate) struct Signer {
-    pub(crate) key: AuthorityKey,
-    pub(crate) appointment: Option<Appointment>,
+pub(super) struct Signer {
+    pub(super) key: AuthorityKey,
+    pub(super) appointment: Option<Appointment>,
 }
 
 /// A staged restart that lacks only approvals. Both files stay until it is finished or discarded.
@@ -48,7 +45,7 @@ pub(crate) struct Signer {
     quoted(&.genesis.to_string_lossy()),
     quoted(&.record.to_string_lossy())
 )]
-pub(crate) struct UnapprovedRestart {
+pub(super) struct UnapprovedRestart {
     record: PathBuf,
     genesis: PathBuf,
     #[serde(skip)]
@@ -57,89 +54,27 @@ pub(crate) struct UnapprovedRestart {
     have: usize,
 }
 
-/// Returns the registry's `AUTHORITY_COMMAND`, if it has one, once that has signed what the registry needs to start.
-pub(crate) async fn probe_authority_command(
-    args: &UpArgs,
-) -> anyhow::Result<Option<SigningCommand>> {
-    let setting = |name| {
-        args.plan
-            .text(Role::Registry, name)
-            .filter(|text| !text.is_empty())
-    };
-    let (program, key) = match (
-        setting("AUTHORITY_COMMAND"),
-        setting("AUTHORITY_PUBLIC_KEY"),
-    ) {
-        // The registry runs in the home.
-        (Some(program), Some(key)) => (args.site.home()?.join(program), key),
-        (None, None) => return Ok(None),
-        _ => bail!("AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together"),
-    };
-    // Only the registry's container has it.
-    if args.site.docker && !program.exists() {
-        return Ok(None);
-    }
-    let command = SigningCommand::new(program, key.trim().parse().context("AUTHORITY_PUBLIC_KEY")?);
-    command.derive().await?;
-    Ok(Some(command))
-}
-
-/// Returns what the registry encrypts the authority key with.
-pub(crate) fn key_password(args: &UpArgs) -> anyhow::Result<Option<Password>> {
-    Ok(of_keys(
-        args.plan
-            .text(Role::Registry, "KEY_PASSWORD_FILE")
-            .map(Path::new),
-    )?)
-}
-
-/// Returns the password that the registry passes to its nodes.
-pub(crate) fn node_password(args: &UpArgs) -> KeyPasswordArgs {
-    KeyPasswordArgs {
-        key_password_file: args
-            .plan
-            .text(Role::Node, "KEY_PASSWORD_FILE")
-            .map(PathBuf::from),
-    }
-}
-
-/// Returns the file in which the staged registry will look for the authority key.
-pub(crate) fn key_path(args: &UpArgs, staging: &Staging) -> anyhow::Result<PathBuf> {
-    let (named, home) = (
-        args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE"),
-        args.site.home()?,
-    );
-    Ok(named.map_or_else(
-        || staging.registry().join("authority_key"),
-        |file| home.join(file),
-    ))
-}
-
-pub(crate) fn read_authority_key(args: &UpArgs, file: &Path) -> anyhow::Result<KeyPair> {
-    let name = || file.display().to_string();
-    let text = Zeroizing::new(user_file::read(file).with_context(name)?);
-    key_file::read(&text, key_password(args)?.as_deref().map(String::as_str)).with_context(name)
-}
-
 /// A restart that the operator has accepted.
-pub(crate) struct NewSite<'a> {
-    pub(crate) args: &'a UpArgs,
-    pub(crate) staging: &'a Staging,
-    pub(crate) spec: &'a ChainSpec,
-    pub(crate) genesis: &'a Path,
-    /// It is not read once the record is signed.
-    pub(crate) snapshot: &'a Path,
-    /// Hash of the snapshot's block.
-    pub(crate) base: Hash,
-    /// Their number without `--nodes`.
-    pub(crate) validators: usize,
-    pub(crate) epoch: Option<u64>,
-    pub(crate) signer: &'a Signer,
+pub(super) struct NewSite<'a> {
+    pub(super) startup: &'a Startup,
+    pub(super) staging: &'a Staging,
+    pub(super) spec: &'a ChainSpec,
+    pub(super) genesis: &'a Path,
+    pub(super) genesis_head: &'a GenesisHead,
+    /// Directory with the verified chain. It is not read once the record is signed.
+    pub(super) chain: &'a Path,
+    /// Hash of its last block.
+    pub(super) base: Hash,
+    /// Number of validators: the one that was asked for, if any, and the one that counts otherwise.
+    pub(super) nodes: Option<usize>,
+    pub(super) default_nodes: usize,
+    pub(super) epoch: Option<u64>,
+    pub(super) signer: &'a Signer,
 }
 
 impl NewSite<'_> {
     /// Stages the site, and returns its restart record once that has its approvals. `ensure_alone` fails if the old chain runs.
-    pub(crate) async fn build(
+    pub(super) async fn build(
         &self,
         ensure_alone: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<SignedRecord> {
@@ -151,31 +86,33 @@ impl NewSite<'_> {
         }
         let signed = read_json(&self.staging.record())?;
         self.check_record(&signed)?;
-        // The imports may have taken hours.
+        // Copying a large state may have taken hours.
         ensure_alone.await?;
         self.activate(&signed)?;
         Ok(signed)
     }
 
-    /// Imports the snapshot for each new validator, and signs the record that names them.
+    /// Gives each new validator a copy of the chain, and signs the record that names them.
     async fn stage(&self) -> anyhow::Result<()> {
-        let (staging, password) = (self.staging, node_password(self.args));
+        let (staging, password) = (self.staging, node_password(self.startup));
         staging.remove()?;
-        let mut validators = Vec::new();
-        for node_id in (1..)
-            .map(NodeId::numbered)
-            .take(self.args.nodes.map_or(self.validators, usize::from))
-        {
-            self.args.note(&format!("Importing into {node_id} …"));
+        let (mut validators, count) = (Vec::new(), self.nodes.unwrap_or(self.default_nodes));
+        for node_id in (1..).map(NodeId::numbered).take(count) {
+            self.startup.note(&format!("Copying it to {node_id} …"));
             let data = staging.node(&node_id);
             create_private_dir(&data)?;
             sync_dir(&staging.path().join("nodes"))?;
-            let (_, identity) =
-                snapshot::import_into(&data, self.genesis, self.snapshot, &password)?;
+            let directory = password.open(&data)?;
+            directory.take_genesis(self.genesis, self.genesis_head)?;
+            match validators.len() + 1 == count {
+                true => move_entries(self.chain, &data)?,
+                false => copy_tree(self.chain, &data)?,
+            }
+            directory.mark_stopped()?;
             validators.push(Member {
                 node_id,
-                public_key: identity.public_key,
-                volume_id: identity.volume_id,
+                public_key: directory.key().public(),
+                volume_id: directory.volume_id(),
             });
             // Lets Ctrl-C take effect.
             tokio::task::yield_now().await;
@@ -199,10 +136,7 @@ impl NewSite<'_> {
                 .handover
                 .as_ref()
                 .is_some_and(|handover| handover.base == self.base)
-                && self
-                    .args
-                    .nodes
-                    .is_none_or(|nodes| usize::from(nodes) == record.members.len())
+                && self.nodes.is_none_or(|nodes| nodes == record.members.len())
                 && self.epoch.is_none_or(|epoch| epoch == record.number.0),
             "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
             staging.discard()
@@ -231,7 +165,7 @@ impl NewSite<'_> {
         for validator in &signed.record.members {
             restart::activate(
                 &self.staging.node(&validator.node_id),
-                &node_password(self.args),
+                &node_password(self.startup),
                 signed,
             )?;
         }
@@ -251,15 +185,20 @@ impl NewSite<'_> {
             records: None,
             restart: Some(&record),
         };
-        let outside = self.args.plan.text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
+        let outside = self
+            .startup
+            .plan
+            .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
         let document = match (&signer.key, outside) {
             (AuthorityKey::Outside(command), _) => {
                 adopt_outside(&data, self.genesis, command.public(), credentials)?
             }
             (_, Some(key)) => adopt_outside(&data, self.genesis, key.trim().parse()?, credentials)?,
             (AuthorityKey::Here(pair), None) => {
-                let (password, place) =
-                    (key_password(self.args)?, key_path(self.args, self.staging)?);
+                let (password, place) = (
+                    key_password(self.startup)?,
+                    key_path(self.startup, self.staging)?,
+                );
                 let password = password.as_deref().map(String::as_str);
                 write_atomic(&key, key_file::write(pair, password).as_bytes())?;
                 let adopted = adopt(&data, &place, self.genesis, &key, credentials, password);

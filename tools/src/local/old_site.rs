@@ -15,7 +15,7 @@ use axolotl_storage::DataDir;
 use futures::future::try_join_all;
 use serde_json::json;
 
-use crate::local::{
+use super::{
     home::Home,
     members::{self, Role},
 };
@@ -23,13 +23,8 @@ use crate::local::{
 /// A node that stays silent for this long counts as gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Fails if a node of the chain runs on this machine, or may be answering at one of `urls`.
-pub(crate) async fn ensure_gone(genesis: Hash, urls: &[String]) -> anyhow::Result<()> {
-    ensure_only(genesis, urls, &[], None).await
-}
-
-/// As [`ensure_gone`], but for the processes of a home that the caller will stop or start. `known` are the
-/// addresses that its nodes once had.
+/// Fails if a node of the chain runs on this machine, or may be answering at one of `urls`, or at one of the `known` addresses that
+/// its nodes once had. The processes of `home` do not count: the caller will stop or start them.
 pub(crate) async fn ensure_only(
     genesis: Hash,
     urls: &[String],

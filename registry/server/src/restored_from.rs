@@ -1,0 +1,99 @@
+//! Finishes the history of a restore that nobody attends, as under Helm, or whose command was interrupted.
+//!
+//! The restore names its snapshot file and data directories in the registry's own directory. While blocks are missing and no reader
+//! offers any, the active registry runs `axolotl snapshot serve` on each. The nodes verify every block, so a stale list does no harm.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use anyhow::Context;
+use axolotl_common::{error_chain, text::printable};
+use axolotl_registry::service::{Registry, ServiceError};
+use axolotl_storage::files::{read_if_there, write_atomic};
+use tokio::{process::Command, time::sleep};
+
+use crate::config::archiver::OWN_IMAGE;
+
+/// The list: a JSON array of absolute paths.
+const FILE: &str = "restored_from.json";
+const MAX_FILE_BYTES: u64 = 64 << 10;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Polls without an offer before a reader is started. The restore's own command offers within this time, and a second reader would
+/// read everything twice.
+const QUIET_POLLS: u32 = 5;
+/// Longest pause after a round that left blocks missing. The pause doubles from [`POLL_INTERVAL`].
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
+
+/// Writes the list into a registry's data directory.
+///
+/// # Errors
+/// When a path is not UTF-8, or the file cannot be written.
+pub fn write(data_dir: &Path, paths: &[&PathBuf]) -> anyhow::Result<()> {
+    let text = serde_json::to_vec(paths).context("the paths of the restore's sources")?;
+    Ok(write_atomic(&data_dir.join(FILE), &text)?)
+}
+
+fn read(data_dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let text = read_if_there(&data_dir.join(FILE), MAX_FILE_BYTES)?;
+    let paths = text.map(|text| serde_json::from_slice(&text).context(FILE));
+    Ok(paths.transpose()?.unwrap_or_default())
+}
+
+/// Serves the listed sources whenever they are needed, until the registry ends.
+pub(crate) async fn supervise(data_dir: PathBuf, registry: Registry) {
+    let paths = read(&data_dir).unwrap_or_else(|error| {
+        let error = error_chain(error.as_ref());
+        tracing::warn!(%error, "cannot read where the chain was restored from; `axolotl snapshot serve` finishes its history");
+        Vec::new()
+    });
+    let rounds = async {
+        let mut backoff = POLL_INTERVAL;
+        while !paths.is_empty() && await_need(&registry).await.is_ok() {
+            for path in &paths {
+                serve(path, &data_dir).await;
+            }
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+        }
+        // The registry exits when one of its tasks returns.
+        std::future::pending::<()>().await;
+    };
+    registry.ending().run_until_cancelled(rounds).await;
+}
+
+async fn await_need(registry: &Registry) -> Result<(), ServiceError> {
+    let mut quiet = 0;
+    while quiet < QUIET_POLLS {
+        sleep(POLL_INTERVAL).await;
+        let lacks_reader = registry.with_core(|core, at| core.lacks_reader(at.now));
+        quiet = if lacks_reader.await? { quiet + 1 } else { 0 };
+    }
+    Ok(())
+}
+
+/// Runs one reader until it has nothing more to give. It exits by itself once a killed registry no longer answers.
+async fn serve(path: &Path, data_dir: &Path) {
+    let source = path.display();
+    tracing::info!(%source, "reading old blocks from the source of the restore");
+    let output = Command::new(OWN_IMAGE)
+        // Under the name `axolotl-registry` the program has other commands.
+        .arg0("axolotl")
+        .args(["snapshot", "serve", "--data-dir"])
+        .args([data_dir, path])
+        .env_clear()
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    match output.await {
+        Ok(output) => {
+            let text = [output.stderr, output.stdout].concat();
+            for line in String::from_utf8_lossy(&text).lines() {
+                tracing::info!(%source, "reader: {}", printable(line));
+            }
+        }
+        Err(error) => tracing::warn!(%source, %error, "cannot run the reader"),
+    }
+}

@@ -1,0 +1,121 @@
+//! Joins backup and disk into the chain from which new validators continue. It is verified here, once for all of them.
+
+use std::{
+    fs::{self, File},
+    io::Seek,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_chain::{Chain, GenesisState, StorageOptions};
+use axolotl_common::Height;
+use axolotl_ledger::ChainSpec;
+use axolotl_storage::{
+    files::{At, create_private_dir},
+    genesis_file::GenesisHead,
+};
+
+use super::{history, pipeline::Restore};
+use crate::{
+    backup::single::GENESIS,
+    snapshot::{genesis_of, stopped::StoppedNode},
+    up::keys::node_password,
+};
+
+/// The files from which the chain is made, besides the backup.
+pub(super) struct Inputs {
+    pub(super) genesis: PathBuf,
+    pub(super) genesis_head: GenesisHead,
+    pub(super) spec: Arc<ChainSpec>,
+    /// Data directory of the node that has the plan's last block.
+    pub(super) disk: Option<PathBuf>,
+}
+
+impl Inputs {
+    pub(super) fn of(restore: &Restore<'_>) -> anyhow::Result<Self> {
+        let disk = restore
+            .plan
+            .disk
+            .as_ref()
+            .map(|disk| match disk.is_in_site {
+                true => restore.site.disk(&disk.name, restore.work),
+                false => Ok(std::path::absolute(&disk.name)?),
+            });
+        let (disk, survey) = (disk.transpose()?, &restore.survey);
+        let copies = disk
+            .iter()
+            .chain(&survey.registry)
+            .map(|directory| directory.join(GENESIS));
+        let genesis = survey
+            .backup
+            .iter()
+            .map(|backup| backup.genesis.clone())
+            .chain(copies)
+            .find(|file| file.exists());
+        let genesis = genesis.context("the genesis document is lost; name a backup, or copy genesis.json into the node's data directory")?;
+        let (genesis_head, spec) = genesis_of(&genesis)?;
+        Ok(Self {
+            genesis,
+            genesis_head,
+            spec,
+            disk,
+        })
+    }
+
+    /// Creates the chain of the plan's last block in a new directory, with its history from `oldest` on, and closes it.
+    pub(super) fn assemble(
+        &self,
+        restore: &Restore<'_>,
+        directory: &Path,
+        oldest: Height,
+    ) -> anyhow::Result<Chain> {
+        let (end, backup) = (&restore.plan.end, restore.survey.backup.as_ref());
+        restore.startup.note(&format!(
+            "Collecting the chain up to block {} …",
+            end.height
+        ));
+        create_private_dir(directory)?;
+        let chain = Chain::open(
+            directory,
+            Arc::clone(&self.spec),
+            GenesisState::File(self.genesis.clone()),
+            StorageOptions::default(),
+            &mut |_| {},
+        )?;
+        // Its lock keeps the node from starting while the blocks are read.
+        let node = self.disk.as_deref();
+        let node = node.map(|path| StoppedNode::open(path, &node_password(&restore.startup)));
+        let node = node.transpose()?;
+        match (&node, backup.zip(restore.plan.span.as_ref())) {
+            (Some(node), _) => copy_state(&node.chain, &chain, restore.work)?,
+            (None, Some((backup, span))) => {
+                backup.load_base(span, &chain)?;
+                backup.replay(span, &chain)?;
+            }
+            (None, None) => anyhow::bail!("the plan has no source"),
+        }
+        ensure!(
+            chain.head().hash.0 == end.hash.0,
+            "the surviving node has received more blocks since the plan was made; repeat this command"
+        );
+        let of_disk = node
+            .as_ref()
+            .map(|node| history::OfChain::boxed(&node.chain));
+        let of_backup = backup.map(|backup| backup.history(&end.timelines));
+        let mut sources = history::Joined(of_disk.into_iter().chain(of_backup).collect());
+        history::load(&chain, &mut sources, oldest)?;
+        chain.close()?;
+        Ok(chain)
+    }
+}
+
+/// Copies the state of a node's last block through a snapshot, whose import verifies it.
+fn copy_state(from: &Chain, to: &Chain, work: &Path) -> anyhow::Result<()> {
+    let path = work.join("state.snapshot");
+    let mut file = File::create_new(&path).at("create", &path)?;
+    from.stream_snapshot(&mut file, false)?;
+    file.rewind().at("read", &path)?;
+    to.import_state(&mut file)?;
+    Ok(fs::remove_file(&path).at("remove", &path)?)
+}

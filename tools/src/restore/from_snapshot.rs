@@ -1,0 +1,97 @@
+//! `axolotl up --from-snapshot`: a restore into an empty home, with the flags and the one consent that this command has always had.
+
+use std::process::ExitCode;
+
+use anyhow::{bail, ensure};
+use axolotl_client::output::{self, Usage};
+
+use super::{
+    RestoreArgs,
+    pipeline::{self, Prepared},
+    target::Target,
+};
+use crate::{
+    backup::{
+        single::{CHAIN, GENESIS, Single},
+        stored::AccessArgs,
+    },
+    local::Environment,
+    settings::Settings,
+    up::{self, Startup, UpArgs},
+};
+
+/// What a restart leaves behind, and how to get it back.
+const NOT_RESTORED: &str = "warning: the chain is back, but not the rest of the old site. `axolotl restore` brings more back from a backup. Or set again:
+  settings, TLS and access tokens          --config FILE; without it, the ports are open to this machine's users
+  spares                                   axolotl up --spares N
+  old state, traces and address history    add an archive observer (docs/backup.md)";
+/// What is also left behind without the registry's backup.
+const WITHOUT_REGISTRY: &str =
+    "  observers                                axolotl scale --observers N
+  issued tokens and approvals              axolotl registry tokens create, and nodes approve";
+
+/// Restarts a chain from a snapshot or a single backup, and then does what `up` does.
+///
+/// # Errors
+/// When the restart is refused or lacks approvals, or the chain does not start.
+pub async fn run(
+    up: UpArgs,
+    mut settings: Settings,
+    environment: Environment,
+) -> anyhow::Result<ExitCode> {
+    let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
+    ensure!(!up.site.docker, Usage(unsupported.to_owned()));
+    let flags = up.restart.clone();
+    let startup = Startup::of(up, &mut settings, environment.clone())?;
+    let path = flags.from_snapshot.unwrap_or_default();
+    let (source, genesis) = match &startup.genesis {
+        _ if path.is_dir() => {
+            let backup = Single::at(&path);
+            backup.check_finished()?;
+            match flags.authority_key {
+                // With the key, this command has never needed the backup's password.
+                Some(_) => (backup.file(CHAIN), Some(backup.file(GENESIS))),
+                None => (path, None),
+            }
+        }
+        Some(genesis) if path.is_file() => (path, Some(genesis.clone())),
+        _ => bail!(Usage(format!(
+            "--from-snapshot {}: expected a directory that `axolotl backup` wrote, or a regular file that `axolotl snapshot \
+             export` wrote, with --genesis and --authority-key",
+            path.display()
+        ))),
+    };
+    let args = RestoreArgs {
+        source: Some(source),
+        genesis,
+        access: AccessArgs {
+            password_file: flags.password_file,
+            credentials_file: None,
+        },
+        site: startup.site.clone(),
+        nodes: startup.nodes,
+        epoch: flags.epoch,
+        accept_data_loss: flags.accept_data_loss,
+        old_node: flags.old_node,
+        appointment: flags.appointment,
+        authority_key: flags.authority_key,
+        ..RestoreArgs::default()
+    };
+    let target = Target::EmptyHome(startup.clone().into());
+    let Prepared {
+        report, history, ..
+    } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
+    if let Some(report) = report {
+        output::note(&report.continuation());
+        output::note(NOT_RESTORED);
+        if args.genesis.is_some() {
+            output::note(WITHOUT_REGISTRY);
+        }
+    }
+    let code = Box::pin(up::launch(startup.clone(), &settings)).await?;
+    // In the foreground the chain has stopped by now, and its registry has served the history.
+    if let Some(history) = history.filter(|_| code == ExitCode::SUCCESS && startup.detach) {
+        Box::pin(history.deliver(&startup, &settings.sources)).await?;
+    }
+    Ok(code)
+}

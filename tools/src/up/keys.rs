@@ -1,0 +1,80 @@
+//! The keys and passwords that the services of a start will use, for commands that prepare their data.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use axolotl_common::{KeyPair, key_file};
+use axolotl_registry::signing::SigningCommand;
+use axolotl_service::{
+    password::{Password, of_keys},
+    user_file,
+};
+use axolotl_settings::Role;
+use zeroize::Zeroizing;
+
+use super::{Startup, staging::Staging};
+use crate::keys::KeyPasswordArgs;
+
+/// Returns the registry's `AUTHORITY_COMMAND`, if it has one, once that has signed what the registry needs to start.
+pub(crate) async fn probe_authority_command(
+    args: &Startup,
+) -> anyhow::Result<Option<SigningCommand>> {
+    let setting = |name| {
+        args.plan
+            .text(Role::Registry, name)
+            .filter(|text| !text.is_empty())
+    };
+    let (program, key) = match (
+        setting("AUTHORITY_COMMAND"),
+        setting("AUTHORITY_PUBLIC_KEY"),
+    ) {
+        // The registry runs in the home.
+        (Some(program), Some(key)) => (args.site.home()?.join(program), key),
+        (None, None) => return Ok(None),
+        _ => bail!("AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together"),
+    };
+    // Only the registry's container has it.
+    if args.site.docker && !program.exists() {
+        return Ok(None);
+    }
+    let command = SigningCommand::new(program, key.trim().parse().context("AUTHORITY_PUBLIC_KEY")?);
+    command.derive().await?;
+    Ok(Some(command))
+}
+
+/// Returns what the registry encrypts the authority key with.
+pub(crate) fn key_password(args: &Startup) -> anyhow::Result<Option<Password>> {
+    Ok(of_keys(
+        args.plan
+            .text(Role::Registry, "KEY_PASSWORD_FILE")
+            .map(Path::new),
+    )?)
+}
+
+/// Returns the password that the registry passes to its nodes.
+pub(crate) fn node_password(args: &Startup) -> KeyPasswordArgs {
+    KeyPasswordArgs {
+        key_password_file: args
+            .plan
+            .text(Role::Node, "KEY_PASSWORD_FILE")
+            .map(PathBuf::from),
+    }
+}
+
+/// Returns the file in which the staged registry will look for the authority key.
+pub(crate) fn key_path(args: &Startup, staging: &Staging) -> anyhow::Result<PathBuf> {
+    let (named, home) = (
+        args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE"),
+        args.site.home()?,
+    );
+    Ok(named.map_or_else(
+        || staging.registry().join("authority_key"),
+        |file| home.join(file),
+    ))
+}
+
+pub(crate) fn read_authority_key(args: &Startup, file: &Path) -> anyhow::Result<KeyPair> {
+    let name = || file.display().to_string();
+    let text = Zeroizing::new(user_file::read(file).with_context(name)?);
+    key_file::read(&text, key_password(args)?.as_deref().map(String::as_str)).with_context(name)
+}

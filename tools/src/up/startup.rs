@@ -1,0 +1,226 @@
+//! A start of a chain with its settings resolved: what `up` and `restore` both hand to the code that starts processes and containers.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, ColourArgs},
+};
+use axolotl_settings::{self as settings, Plan, Service, marks::Foreign};
+
+use super::{UpArgs, check::TEMPLATE, template};
+use crate::{
+    local::{Environment, SiteArgs},
+    settings::Settings,
+};
+
+/// The command that starts the chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Starter {
+    Up,
+    /// `up --from-snapshot`, whose `--genesis` is a document and no template.
+    FromSnapshot,
+    /// `restore`, which also sees to a takeover or recovery.
+    Restore,
+}
+
+/// What a restore changes about the start that the settings describe.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overrides {
+    pub(crate) spares: Option<u8>,
+    pub(crate) port: Option<u16>,
+    pub(crate) registry_port: Option<u16>,
+    pub(crate) timeout: Duration,
+    pub(crate) silent: bool,
+}
+
+/// See the [module](self). [`UpArgs`] describes the fields that it shares.
+#[derive(Clone, Debug)]
+pub(crate) struct Startup {
+    pub(crate) site: SiteArgs,
+    pub(super) starter: Starter,
+    pub(crate) nodes: Option<u8>,
+    pub(super) spares: Option<u8>,
+    pub(crate) genesis: Option<PathBuf>,
+    standard_contracts: Option<String>,
+    pub(crate) detach: bool,
+    pub(super) silent: bool,
+    pub(super) port: u16,
+    pub(super) registry_port: u16,
+    pub(super) timeout: Duration,
+    pub(super) liveness_timeout: Duration,
+    pub(super) output: OutputArgs,
+    pub(super) colour: ColourArgs,
+    /// The caller's variables that are no settings of a service.
+    pub(super) environment: Environment,
+    /// The settings of each role.
+    pub(crate) plan: Plan,
+    /// Whether a template was named, but no longer exists.
+    pub(super) lost_template: bool,
+}
+
+impl Startup {
+    /// Resolves the arguments of `axolotl up`, and adds its flags to the settings.
+    pub(crate) fn of(
+        args: UpArgs,
+        settings: &mut Settings,
+        environment: Environment,
+    ) -> anyhow::Result<Self> {
+        if !args.site.docker {
+            args.site.home()?.check_owner()?;
+        }
+        let mut startup = Self::unresolved(args);
+        startup.resolve(settings, environment)?;
+        Ok(startup)
+    }
+
+    /// Returns the start of a restored site, in the background. Adds the overrides to the settings.
+    pub(crate) fn of_restore(
+        site: &SiteArgs,
+        overrides: Overrides,
+        settings: &mut Settings,
+        environment: Environment,
+    ) -> anyhow::Result<Self> {
+        let mut values = settings.sources.of(settings::Role::Launcher);
+        values.remove(TEMPLATE);
+        let defaults = UpArgs::read(&values, &settings.sources)
+            .map_err(|faults| anyhow::anyhow!(faults.lines.join("\n")))?;
+        let mut startup = Self {
+            site: site.clone(),
+            starter: Starter::Restore,
+            spares: overrides.spares,
+            genesis: None,
+            detach: true,
+            silent: overrides.silent,
+            port: overrides.port.unwrap_or(defaults.port),
+            registry_port: overrides.registry_port.unwrap_or(defaults.registry_port),
+            timeout: overrides.timeout,
+            ..Self::unresolved(defaults)
+        };
+        startup.resolve(settings, environment)?;
+        Ok(startup)
+    }
+
+    fn unresolved(args: UpArgs) -> Self {
+        Self {
+            starter: match args.restarts() {
+                true => Starter::FromSnapshot,
+                false => Starter::Up,
+            },
+            site: args.site,
+            nodes: args.nodes,
+            spares: args.spares,
+            genesis: args.genesis,
+            standard_contracts: args.standard_contracts,
+            detach: args.detach,
+            silent: args.silent,
+            port: args.port,
+            registry_port: args.registry_port,
+            timeout: args.timeout,
+            liveness_timeout: args.liveness.liveness_timeout,
+            output: args.output,
+            colour: args.colour,
+            environment: Environment::default(),
+            plan: Plan::default(),
+            lost_template: false,
+        }
+    }
+
+    /// Returns the genesis template, if one was named.
+    pub(super) fn template(&self) -> Option<&Path> {
+        let file = self
+            .genesis
+            .as_deref()
+            .filter(|file| !file.as_os_str().is_empty());
+        file.filter(|_| self.starter == Starter::Up)
+    }
+
+    /// Whether the data was just restored. The start then counts only once the registry heals again, and old blocks may be missing.
+    pub(super) fn is_restored(&self) -> bool {
+        self.starter != Starter::Up
+    }
+
+    /// Whether `axolotl restore` starts the chain.
+    pub(super) fn is_restore(&self) -> bool {
+        self.starter == Starter::Restore
+    }
+
+    /// Distributes the settings, with the flags that outrank them.
+    fn resolve(
+        &mut self,
+        settings: &mut Settings,
+        mut environment: Environment,
+    ) -> anyhow::Result<()> {
+        // An empty setting means "none". An empty flag is a shell variable that was not set.
+        let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
+            || settings
+                .sources
+                .config
+                .iter()
+                .chain(&settings.sources.env_file)
+                .any(|file| file.entries.iter().any(|entry| entry.name == TEMPLATE));
+        anyhow::ensure!(
+            has_setting
+                || self
+                    .genesis
+                    .as_ref()
+                    .is_none_or(|file| !file.as_os_str().is_empty()),
+            "--genesis is empty; name a file, or omit the flag for a development chain"
+        );
+        template::locate(self, &mut settings.sources)?;
+        self.timeout = self
+            .timeout
+            .saturating_add(template::loading_time(self.template()));
+        let template = self.template().map(std::path::absolute).transpose()?;
+        let ports = [
+            ("GATEWAY_PORT", &mut self.port),
+            ("REGISTRY_PORT", &mut self.registry_port),
+        ];
+        for ((name, port), saved) in ports
+            .into_iter()
+            .zip(self.site.ports(&settings.sources).into_iter().flatten())
+        {
+            if settings
+                .sources
+                .get(settings::Role::Launcher, name)
+                .is_none()
+            {
+                *port = saved;
+            }
+        }
+        for (name, flag) in [
+            ("GATEWAY_PORT", Some(self.port.to_string())),
+            ("REGISTRY_PORT", Some(self.registry_port.to_string())),
+            ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
+            ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
+            (
+                "GENESIS_TEMPLATE_FILE",
+                template.map(|file| file.to_string_lossy().into_owned()),
+            ),
+        ] {
+            flag.into_iter()
+                .for_each(|value| settings.sources.set(name, value));
+        }
+        self.plan = self.site.plan(settings)?;
+        let catalogue = &settings.sources.catalogue;
+        let is_setting = |name: &str| {
+            let name = name.trim_start_matches('\u{feff}');
+            let has = |role| catalogue.has(role, name);
+            name == "AXOLOTL_CONFIG"
+                || (!catalogue.is::<Foreign>(name) && settings::Role::SERVICES.into_iter().any(has))
+        };
+        environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
+        self.environment = environment;
+        Ok(())
+    }
+
+    /// Prints progress, unless that is turned off.
+    pub(crate) fn note(&self, text: &str) {
+        if !self.silent && !self.output.json {
+            output::note(text);
+        }
+    }
+}
