@@ -178,6 +178,8 @@ pub mod domain {
     pub const HEARTBEAT: &[u8] = b"axolotl/heartbeat/1\0";
     /// Epoch records.
     pub const RECORD: &[u8] = b"axolotl/record/1\0";
+    /// The [short form](crate::short_form) of records and directives.
+    pub const SHORT: &[u8] = b"axolotl/short/1\0";
     /// Requests of a node to the registry.
     pub const REQUEST: &[u8] = b"axolotl/request/1\0";
     /// Directives of the registry to a node.

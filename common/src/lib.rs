@@ -33,6 +33,7 @@ pub mod quorum;
 pub mod recovery;
 pub mod registry_api;
 pub mod registry_backup;
+pub mod short_form;
 pub mod signed_request;
 pub mod text;
 pub mod text_hash;

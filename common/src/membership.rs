@@ -28,6 +28,7 @@ use crate::{
     params::ParamsChange,
     quorum::QuorumRule,
     recovery::{Acknowledgement, Handover},
+    short_form::{Form, Signable, Subject},
 };
 
 /// Largest record, in borsh encoding. Records are not part of the limit of a block's size.
@@ -213,7 +214,22 @@ impl EpochRecord {
         borsh::object_length(self).unwrap_or(usize::MAX)
     }
 
-    /// Returns the bytes that the authority signs.
+    /// Returns what the authority signs, in either form.
+    pub fn signable(&self, chain: &ChainRef) -> Signable {
+        Signable {
+            subject: Subject::Record(*chain),
+            number: self.number.0,
+            long: self.sign_bytes(chain),
+        }
+    }
+
+    /// Whether the record switches its chain to the short form. It may have that form itself.
+    pub fn adopts_short_form(&self) -> bool {
+        let request = self.kind.params().and_then(ParamsChange::request);
+        request.is_some_and(|request| request.values.short_signatures)
+    }
+
+    /// Returns the long form of what the authority signs.
     pub fn sign_bytes(&self, chain: &ChainRef) -> Vec<u8> {
         sign_bytes(domain::RECORD, &(chain, self))
     }
@@ -230,7 +246,7 @@ impl EpochRecord {
         self.with_signature(signature)
     }
 
-    /// Returns the record with a signature over [`Self::sign_bytes`].
+    /// Returns the record with a signature over [`Self::signable`].
     pub fn with_signature(self, signature: Signature) -> SignedRecord {
         SignedRecord {
             record: self,
@@ -257,7 +273,7 @@ impl EpochRecord {
 pub struct SignedRecord {
     /// The signed record.
     pub record: EpochRecord,
-    /// The authority's signature over [`EpochRecord::sign_bytes`].
+    /// The authority's signature over [`EpochRecord::signable`].
     pub signature: Signature,
     /// Acknowledgements of the nodes that staged the draft of a recovery record; empty for all others. Not part of
     /// the record's identity: a registry that takes over signs the same draft with other acknowledgements.
@@ -275,7 +291,13 @@ pub struct SignedRecord {
 impl SignedRecord {
     /// Returns whether the signature is that of this authority; see [`Authorities::signer`](crate::Authorities::signer).
     pub fn verify(&self, chain: &ChainRef, authority: &PublicKey) -> bool {
-        authority.verify(&self.record.sign_bytes(chain), &self.signature)
+        self.form(chain, authority).is_some()
+    }
+
+    /// Returns the form in which this authority has signed; `None` if it has not.
+    pub fn form(&self, chain: &ChainRef, authority: &PublicKey) -> Option<Form> {
+        let signable = self.record.signable(chain);
+        signable.verify(authority, &self.signature)
     }
 
     /// Returns whether other owners than those of `set` may have appointed the signer. A peer that relays such a record is at no

@@ -87,4 +87,6 @@ crate::mutants! {
     FaultModelIgnored,
     /// The authority's signature on a record passes for proof that an epoch has ended.
     SignatureEndsEpoch,
+    /// A signature in the short form holds for any record of its number.
+    ShortFormWithoutDigest,
 }

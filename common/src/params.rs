@@ -26,10 +26,11 @@ pub use self::{
 use crate::{
     genesis::{DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument, Timing},
     limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
+    short_form::SHORT_FORM_VERSION,
 };
 
 /// Version of the parameter records that this release follows. Releases without them announce 0.
-pub const PARAMS_VERSION: u32 = 3;
+pub const PARAMS_VERSION: u32 = 4;
 
 /// The parameters that one block follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -58,6 +59,9 @@ pub struct ChainParams {
     pub block_reward: Wei,
     /// Whether senders and deployers need a role.
     pub permissions: bool,
+    /// Whether the authority signs the short form of records and directives.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub short_signatures: bool,
 }
 
 impl Default for ChainParams {
@@ -75,6 +79,7 @@ impl Default for ChainParams {
             fee_recipient: None,
             block_reward: Wei(0),
             permissions: false,
+            short_signatures: false,
         }
     }
 }
@@ -99,6 +104,7 @@ impl ChainParams {
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
             block_reward: axolotl.block_reward.unwrap_or_default(),
             permissions: axolotl.permissions,
+            short_signatures: axolotl.short_signatures,
         }
     }
 
@@ -127,6 +133,7 @@ impl ChainParams {
                 .map_or(self.fee_recipient, AccountAddress::non_zero),
             block_reward: new.block_reward.unwrap_or(self.block_reward),
             permissions: self.permissions || new.roles().is_some(),
+            short_signatures: self.short_signatures || new.short_signatures,
         }
     }
 
@@ -141,7 +148,9 @@ impl ChainParams {
 
     /// Returns the lowest [`PARAMS_VERSION`] whose records can set these values.
     pub fn version(&self) -> u32 {
-        if self.max_base_fee_multiple.is_some() {
+        if self.short_signatures {
+            SHORT_FORM_VERSION
+        } else if self.max_base_fee_multiple.is_some() {
             2
         } else {
             1
@@ -172,9 +181,10 @@ impl ChainParams {
             block_reward: Some(self.block_reward),
             ..ParamsUpdate::default()
         };
-        let permissions = if self.permissions { "on" } else { "off" };
+        let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
         let mut entries = all.entries();
-        entries.push((Param::Permissions, permissions.to_owned()));
+        entries.push((Param::Permissions, switch(self.permissions)));
+        entries.push((Param::ShortSignatures, switch(self.short_signatures)));
         entries
     }
 
@@ -223,6 +233,8 @@ pub enum Param {
     BlockReward,
     /// See [`ChainParams::permissions`].
     Permissions,
+    /// See [`ChainParams::short_signatures`].
+    ShortSignatures,
 }
 
 /// New values for some parameters; the others keep theirs.
@@ -280,6 +292,10 @@ pub struct ParamsUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
     pub administrators: Option<Administrators>,
+    /// Switches short signatures on, for good.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[borsh(skip)]
+    pub short_signatures: bool,
 }
 
 impl ParamsUpdate {
@@ -335,6 +351,10 @@ impl ParamsUpdate {
             (
                 Param::Permissions,
                 self.roles().map(|roles| roles.to_string()),
+            ),
+            (
+                Param::ShortSignatures,
+                self.short_signatures.then(|| "on".to_owned()),
             ),
         ];
         let named = all.into_iter();

@@ -11,7 +11,7 @@ use crate::{
     local_lease,
     reconciler::Reconciler,
     runtime::{Change, Runtime},
-    service::{Registry, ServiceError},
+    service::{Registry, ServiceError, signer_probe},
     signing::SigningCommand,
     traces,
 };
@@ -68,6 +68,7 @@ impl Duties {
             tasks.spawn(registry.clone().watch_deadlines().boxed());
             tasks.spawn(registry.clone().run_recovery().boxed());
             if let Some(command) = self.signing {
+                tasks.spawn(signer_probe::run(registry.clone(), command.clone()).boxed());
                 tasks.spawn(registry.clone().sign_records(command).boxed());
             }
             if let Some(settings) = self.alerts {

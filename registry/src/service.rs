@@ -18,6 +18,7 @@ mod lease_watch;
 mod operators;
 mod outside;
 mod replicas;
+pub mod signer_probe;
 mod signing;
 mod story;
 #[cfg(test)]

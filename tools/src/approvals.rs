@@ -204,7 +204,12 @@ impl Approver {
         records: &RecordsArgs,
     ) -> anyhow::Result<Decision> {
         let chain = &self.spec.chain;
-        records.reserve_epoch(self.key.path(), chain, &signed.record)?;
+        records.reserve_epoch(
+            self.key.path(),
+            chain,
+            signed.record.number,
+            signed.record.hash(chain),
+        )?;
         let decision = Decision::Record {
             hash: signed.record.hash(chain),
         };

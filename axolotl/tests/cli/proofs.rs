@@ -40,6 +40,24 @@ async fn serve(pages: Vec<Value>) -> String {
     url
 }
 
+/// In the fixture, epoch 1 adopts short signatures, and the record of epoch 2 has one.
+#[tokio::test]
+async fn the_first_snapshot_and_proof_with_short_signatures_verify() {
+    let home = Home::new();
+    for name in ["chain.snapshot", "genesis.json", "proof.json"] {
+        fs::copy(format!("../tests/formats/short/{name}"), home.path(name)).unwrap();
+    }
+    let snapshot = home
+        .json("snapshot verify --genesis genesis.json chain.snapshot")
+        .await;
+    assert_eq!(snapshot["epochs"], 2);
+    let genesis = "0x660874e9619e0cf76a6d258252d9f7930c83bf7a697c1f623c6b2faef07e833c";
+    let verdict = home
+        .json(&format!("verify proof.json --genesis-hash {genesis}"))
+        .await;
+    assert_eq!(verdict["finality"]["epoch"], 2);
+}
+
 #[tokio::test]
 async fn a_proof_verifies_however_it_was_saved() {
     let (mut home, (proof, genesis)) = (Home::new(), vector());

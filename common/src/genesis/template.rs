@@ -35,6 +35,7 @@ const ADDED: [(&str, &str); 2] = [
     ("validators", "axolotl.validators"),
     ("authorityKey", "axolotl.authorityKey"),
 ];
+const SHORT_SIGNATURES: &str = "shortSignatures";
 /// Parts of a document in which nothing is filled in: there a field that the template lacks is a difference.
 const COMPLETE: [&str; 2] = ["alloc", "config"];
 /// Longest value that a difference shows, characters: code of contracts has thousands.
@@ -127,6 +128,18 @@ impl GenesisTemplate {
     pub fn with_accounts_in_file(mut self, accounts: Beginning) -> Self {
         self.document.remove("alloc");
         self.accounts = Some(accounts);
+        self
+    }
+
+    /// Returns whether the template asks for short signatures; `None` if it leaves that open.
+    pub fn short_signatures(&self) -> Option<bool> {
+        self.axolotl.get(SHORT_SIGNATURES)?.as_bool()
+    }
+
+    /// Returns the template with short signatures, unless it names that field itself.
+    #[must_use]
+    pub fn preferring_short_signatures(mut self) -> Self {
+        self.axolotl.entry(SHORT_SIGNATURES).or_insert(true.into());
         self
     }
 

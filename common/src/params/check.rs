@@ -86,6 +86,9 @@ pub enum ParamsFault {
     /// Roles have no schedule.
     #[error("administrators are replaced as soon as the record is approved; leave out the height")]
     AdministratorsLater,
+    /// The form of signatures has no schedule.
+    #[error("short signatures apply at once; leave out the height")]
+    ShortSignaturesLater,
     /// Nobody could change the roles.
     #[error("permissions need an administrator other than the zero address")]
     NoAdministrator,

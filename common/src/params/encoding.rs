@@ -16,6 +16,8 @@ enum Encoded {
     SetWithMultiple(Box<ParamsRequest>, u64),
     /// Version 3.
     SetWithAdministrators(Box<ParamsRequest>, Option<u64>, Administrators),
+    /// Version 4.
+    SetWithShortSignatures(Box<ParamsRequest>, Option<u64>, Option<Administrators>),
 }
 
 impl BorshSerialize for ParamsChange {
@@ -25,6 +27,9 @@ impl BorshSerialize for ParamsChange {
                 request.values.max_base_fee_multiple,
                 request.values.administrators.clone(),
             ) {
+                (multiple, roles) if request.values.short_signatures => {
+                    Encoded::SetWithShortSignatures(request, multiple, roles)
+                }
                 (None, None) => Encoded::Set(request),
                 (Some(multiple), None) => Encoded::SetWithMultiple(request, multiple),
                 (multiple, Some(roles)) => Encoded::SetWithAdministrators(request, multiple, roles),
@@ -51,6 +56,12 @@ impl BorshDeserialize for ParamsChange {
             Encoded::SetWithAdministrators(mut request, multiple, roles) => {
                 request.values.max_base_fee_multiple = multiple;
                 request.values.administrators = Some(roles);
+                Self::Set(request)
+            }
+            Encoded::SetWithShortSignatures(mut request, multiple, roles) => {
+                request.values.max_base_fee_multiple = multiple;
+                request.values.administrators = roles;
+                request.values.short_signatures = true;
                 Self::Set(request)
             }
         })

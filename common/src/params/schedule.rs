@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{ChainParams, FixedParams, ParamsFault, ParamsUpdate};
-use crate::ids::Height;
+use crate::{ids::Height, short_form::SHORT_FORM_VERSION};
 
 /// New values, and the first block that follows them.
 #[derive(
@@ -48,6 +48,7 @@ impl ParamsChange {
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
     pub fn version(&self) -> u32 {
         match self.request().map(|request| &request.values) {
+            Some(values) if values.short_signatures => SHORT_FORM_VERSION,
             Some(values) if values.administrators.is_some() => 3,
             Some(values) if values.max_base_fee_multiple.is_some() => 2,
             _ => 1,
@@ -168,6 +169,10 @@ impl ParamsSchedule {
                 fixed.check(&now.in_force, &request.values)?;
                 if request.height.is_some() && change.replaces_administrators(&now.in_force) {
                     return Err(ParamsFault::AdministratorsLater);
+                }
+                // A schedule could be cancelled, and a restarted registry could then no longer tell which form to sign.
+                if request.height.is_some() && request.values.short_signatures {
+                    return Err(ParamsFault::ShortSignaturesLater);
                 }
             }
             (ParamsChange::Cancel | ParamsChange::Revoke, None) => {

@@ -311,3 +311,25 @@ fn values_that_price_or_lock_everyone_out_get_their_arithmetic() {
         assert!(warning.to_string().contains(figure), "{warning}");
     }
 }
+
+#[test]
+fn short_signatures_take_version_4_and_no_height() {
+    let change = set(json!({ "short_signatures": true }), None);
+    let bytes = borsh::to_vec(&change).unwrap();
+    assert_eq!(bytes, [&[6][..], &[0; 13]].concat());
+    assert_eq!(borsh::from_slice::<ParamsChange>(&bytes).unwrap(), change);
+    assert_eq!(change.version(), 4);
+
+    let (off, fixed) = (ParamsSchedule::default(), FixedParams::default());
+    let on = off.with(&change, Height(5), &fixed).unwrap();
+    assert!(on.at(Height(6)).short_signatures && on.newest().version() == 4);
+    assert_eq!(
+        on.with(&change, Height(6), &fixed),
+        Err(ParamsFault::Unchanged)
+    );
+    let later = set(json!({ "short_signatures": true }), Some(50));
+    assert_eq!(
+        off.with(&later, Height(5), &fixed),
+        Err(ParamsFault::ShortSignaturesLater)
+    );
+}

@@ -33,6 +33,15 @@ pub struct Handover {
     pub adopted: bool,
 }
 
+/// Returns an upper bound of the bytes that the authority signs in a recovery of `n` validators without owners: the directive with
+/// the record, in which each statement has two certificates and a vote of every validator.
+pub fn recovery_message_bytes(n: usize) -> usize {
+    const PER_VALIDATOR_IN_STATEMENT: usize = 2 * 96 + 150;
+    /// The rest of its statement, its seat, and the acknowledgements of an old and a new holder.
+    const PER_VALIDATOR: usize = 860;
+    n * (n * PER_VALIDATOR_IN_STATEMENT + PER_VALIDATOR) + 512
+}
+
 /// A node's signed acknowledgement that it has staged a draft durably.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,

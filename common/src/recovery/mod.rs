@@ -29,7 +29,8 @@ pub mod veto;
 pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId, counters_before};
 pub use draft::{
     Acknowledgement, AcknowledgementFault, DraftError, Handover, adopting_set,
-    check_acknowledgements, check_draft, check_witnesses, is_binding, witnesses,
+    check_acknowledgements, check_draft, check_witnesses, is_binding, recovery_message_bytes,
+    witnesses,
 };
 pub use judge::{
     Finding, KNOWN_EPOCHS, Obstacle, Sets, condition_margin, fewest_survivors, judge, judge_forced,

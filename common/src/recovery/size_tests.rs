@@ -186,3 +186,25 @@ fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
         }
     }
 }
+
+#[test]
+fn the_estimate_of_a_recovery_is_a_close_upper_bound() {
+    use crate::registry_api::{Directive, SignedDirective};
+    for n in [1, 4, 7, 21, 52] {
+        let acknowledgement = Acknowledgement {
+            member: KEY,
+            ballot: BALLOT,
+            signature: SIGNATURE,
+        };
+        let record = SignedRecord {
+            acknowledgements: vec![acknowledgement; 2 * n],
+            ..draft(n, n, Some(HASH)).with_signature(SIGNATURE)
+        };
+        let directive = SignedDirective::unsigned(1, KEY, 1, Directive::EpochRecord { record });
+        let (largest, estimate) = (directive.sign_bytes().len(), recovery_message_bytes(n));
+        assert!(
+            (largest..largest * 4 / 3).contains(&estimate),
+            "{n}: {largest}, {estimate}"
+        );
+    }
+}

@@ -13,6 +13,7 @@ use crate::{
     ids::{Epoch, Height, NodeId},
     membership::{EpochRecord, SignedRecord},
     recovery::{Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement},
+    short_form::{Signable, Subject},
 };
 
 /// A directive of the registry to a node, on the node's control stream.
@@ -184,7 +185,24 @@ pub struct SignedDirective {
 }
 
 impl SignedDirective {
-    /// Returns the bytes that the authority signs.
+    /// Returns what the authority signs, in either form.
+    pub fn signable(&self) -> Signable {
+        Signable {
+            subject: Subject::Directive(self.chain_id),
+            number: self.number,
+            long: self.sign_bytes(),
+        }
+    }
+
+    /// Returns a message of this size with which a signer is tested. No directive has its kind, so its signature is of no use.
+    pub fn probe_bytes(size: usize) -> Vec<u8> {
+        let header = (0_u64, PublicKey([0; 32]), 0_u64, u8::MAX);
+        let mut bytes = sign_bytes(domain::DIRECTIVE, &header);
+        bytes.resize(size.max(bytes.len()), 0);
+        bytes
+    }
+
+    /// Returns the long form of what the authority signs.
     pub fn sign_bytes(&self) -> Vec<u8> {
         let content = (self.chain_id, &self.to, self.number, &self.directive);
         sign_bytes(domain::DIRECTIVE, &content)
@@ -220,7 +238,7 @@ impl SignedDirective {
 
     /// Returns whether the signature is the authority's.
     pub fn verify(&self, authority: &PublicKey) -> bool {
-        authority.verify(&self.sign_bytes(), &self.signature)
+        self.signable().verify(authority, &self.signature).is_some()
     }
 }
 

@@ -162,4 +162,6 @@ axolotl_common::mutants! {
     StoredRecordIgnored,
     /// The node does not regain a block by the record that adopts it.
     AdoptedBlockUnproven,
+    /// The node votes for a record in the short form on a chain that has not adopted it.
+    ShortFormUnadopted,
 }

@@ -36,13 +36,14 @@ mod outlook;
 use std::time::Duration;
 
 use axolotl_common::{
-    Authorities, ChainRef, Decision, Fork, Member, NodeId, ParamsChange, PublicKey, SignedRecord,
-    ValidatorSet,
+    Authorities, Authority, ChainRef, Decision, Fork, Member, NodeId, ParamsChange, PublicKey,
+    SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
     membership::{MovedSeats, RecordKind, leaves_room},
     owners::{OwnerFault, Tenure, check_consent, deciders},
     params::{FixedParams, ParamsFault},
     registry_api::NO_LIVE_QUORUM,
+    short_form::Form,
 };
 
 pub(crate) use self::outlook::Outlook;
@@ -90,6 +91,9 @@ pub enum SeatFault {
         /// Generation of the authority that this node obeys.
         obeyed: u64,
     },
+    /// Nodes of an earlier release could not verify the block, and would stop at it.
+    #[error("it is signed in the short form, which the chain has not adopted")]
+    ShortForm,
     /// The record activates a fork that this release does not know.
     #[error("it activates {fork}, and this release supports forks up to {newest}")]
     UnknownFork {
@@ -142,6 +146,7 @@ impl SeatFault {
         match self {
             Self::Padded => "padded",
             Self::Replaced { .. } => "authority_replaced",
+            Self::ShortForm => "short_form",
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
             Self::Owners(_) => "owners_not_approved",
@@ -169,6 +174,8 @@ pub(crate) struct SeatView<'a> {
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
     /// See [`Outlook::fixed_administrators`].
     pub(crate) fixed_administrators: bool,
+    /// See [`Outlook::short_signatures`].
+    pub(crate) short_signatures: bool,
 }
 
 impl SeatView<'_> {
@@ -185,6 +192,15 @@ impl SeatView<'_> {
                 generation,
                 obeyed: self.generation,
             });
+        }
+        let is_short =
+            |authority: Authority| signed.form(self.chain, &authority.key) == Some(Form::Short);
+        if !self.short_signatures
+            && !signed.record.adopts_short_form()
+            && signer.is_some_and(is_short)
+            && !mutant!(ShortFormUnadopted)
+        {
+            return Err(SeatFault::ShortForm);
         }
         let activated = match signed.record.kind {
             RecordKind::Fork(change) => change.fork(),

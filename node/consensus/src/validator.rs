@@ -192,6 +192,7 @@ impl Validator {
             is_silent: &|key| self.driver.is_silent(now, key),
             is_live: &|key| self.outlook.is_live(&self.driver, now, validators, key),
             fixed_administrators: self.outlook.fixed_administrators,
+            short_signatures: self.outlook.short_signatures,
         };
         view.judge(signed, now.saturating_sub(since))
     }

@@ -6,7 +6,7 @@
 //! ```text
 //! slots 1 to 4 of FORKS_ADDRESS, the parameters in force:
 //!     gas limit | block bytes | transaction bytes | code bytes
-//!     base fee floor | minimum interval | interval of empty blocks | permissions
+//!     base fee floor | minimum interval | interval of empty blocks | 1 for permissions + 2 for short signatures
 //!     fee recipient (three parts) | highest multiple of the base fee floor, or 0
 //!     block reward
 //! slots 5 to 8: the next parameters, in the same form
@@ -49,7 +49,7 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
             params.base_fee_floor,
             params.min_block_interval_ms,
             params.empty_block_interval_ms,
-            params.permissions.into(),
+            u64::from(params.permissions) | u64::from(params.short_signatures) << 1,
         ]),
         U256::from_limbs([low, middle, high, multiple]),
         U256::from(params.block_reward.0),
@@ -67,7 +67,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         base_fee_floor,
         min_block_interval_ms,
         empty_block_interval_ms,
-        permissions,
+        switches,
     ] = pace.into_limbs();
     let [.., multiple] = recipient.into_limbs();
     let recipient = Address::from_word(recipient.into());
@@ -82,7 +82,8 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         max_base_fee_multiple: NonZeroU64::new(multiple),
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
-        permissions: permissions != 0,
+        permissions: switches & 1 != 0,
+        short_signatures: switches & 2 != 0,
     }
 }
 

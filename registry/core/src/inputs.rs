@@ -14,6 +14,7 @@ use axolotl_common::{
         RecoverRequest, RegisterRequest, RegisterResponse, SampleRange, SamplesResponse,
         SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
     },
+    short_form::Form,
     tokens::TokenId,
 };
 
@@ -48,6 +49,7 @@ use crate::{
         planner::permits::Brake,
         recovery::Recovery,
         settings::Settings,
+        signatures,
         state::State,
         witnesses::archives::Archives,
     },
@@ -1304,7 +1306,22 @@ impl Core {
             .chain()
             .filter(|_| self.cluster.kernel.holds_lease(now))?;
         let record = &chain.unsigned()?.record;
-        Some((record.number, record.sign_bytes(&chain.document.chain())))
+        Some((record.number, chain.message_of(record)))
+    }
+
+    /// Returns the form in which directives to a node are signed now.
+    pub fn directive_form(&self, to: &PublicKey) -> Form {
+        signatures::directive_form(&self.cluster.kernel, &self.settings, to)
+    }
+
+    /// Returns the size of the longest message that healing may need signed; `None` if every message is short.
+    pub fn longest_message(&self) -> Option<usize> {
+        signatures::longest_message(&self.cluster.kernel)
+    }
+
+    /// Records the size of a message that the signer refuses although it signs short ones, and its answer; or that there is none.
+    pub fn set_signer_limit(&mut self, refused: Option<(usize, Notice)>) {
+        self.reports.signer_limit = refused;
     }
 
     /// Adds the signature of the record with this number, which is sent then.

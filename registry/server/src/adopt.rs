@@ -17,6 +17,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
     membership::{RecordKind, follow_records},
     recovery::check_restart,
+    short_form::Form,
 };
 use axolotl_registry::{
     authority::{SecretError, load_or_make_key, read_key, replace, write_key},
@@ -290,7 +291,8 @@ fn adopt_by(
         ..Ledger::default()
     }))?;
     let record = document.epoch();
-    let signature = signer.sign(&record.sign_bytes(&document.chain()));
+    let form = Form::short_if(document.axolotl().short_signatures);
+    let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
     let record = SignedRecord {
         appointment,
         ..record.with_signature(signature)

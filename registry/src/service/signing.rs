@@ -71,8 +71,11 @@ impl Registry {
             return Ok(());
         };
         for directive in directives {
-            let message = directive.sign_bytes();
+            let (signable, to) = (directive.signable(), directive.to);
             directive.signature = loop {
+                // Asked again after each refusal, which a change of the form may end.
+                let form = self.run(move |owned, _| Ok(owned.core.directive_form(&to)));
+                let message = signable.clone().bytes(form.await?);
                 let place = outside.signing_places.acquire().await;
                 let signature = self.signature(command, &message).await?;
                 drop(place);

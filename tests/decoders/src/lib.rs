@@ -19,10 +19,12 @@ use axolotl_chain::{
 use axolotl_client::wallet::Keystore;
 use axolotl_common::{
     BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
+    crypto::{domain, sign_bytes},
     genesis::{DEV_CHAIN_ID, GenesisDocument},
     json,
     recovery::{Ballot, Promises, SealNote},
     registry_api as api,
+    short_form::ShortForm,
     tokens::{Token, TokenProof},
 };
 use axolotl_consensus::{LogRecord, Message, SignedHeartbeat, SignedVote};
@@ -387,6 +389,16 @@ pub const DECODERS: &[Decoder] = &[
             json::<GenesisSummary>(bytes)
         },
         is_canonical: false,
+    },
+    Decoder {
+        name: "short-form",
+        covers: &["common/src/short_form.rs"],
+        samples: samples::short_forms,
+        recode: |bytes| {
+            let short = ShortForm::parse(bytes)?;
+            Some(sign_bytes(domain::SHORT, &short))
+        },
+        is_canonical: true,
     },
     Decoder {
         name: "receipt-proof",

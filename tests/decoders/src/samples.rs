@@ -16,6 +16,7 @@ use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkActivation,
     ForkChange, Hash, Height, KeyPair, Member, NodeId, QuorumRule, Round, SignedRecord,
     ValidatorSet, VolumeId, VoteKind,
+    crypto::{domain, sign_bytes},
     genesis::{AxolotlGenesis, DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     membership::RecordKind,
     owners::{Endorsement, Founder, Revocation, Tenure},
@@ -28,6 +29,7 @@ use axolotl_common::{
         ControlAnswer, Directive, EndorsementRequest, Notice, OwnerChange, PeerEntry,
         RecoveryAnswer, SignedDirective, StopReason,
     },
+    short_form::{ShortForm, Subject},
     text_hash::TextHasher,
     tokens::{Token, TokenId, TokenKey},
     votes::PolkaCertificate,
@@ -657,6 +659,22 @@ pub(crate) fn genesis_summary() -> Vec<Vec<u8>> {
         "funds": Funds::default(),
         "accounts": accounts.beginning(),
     }))]
+}
+
+/// What stands for a record and for a directive.
+pub(crate) fn short_forms() -> Vec<Vec<u8>> {
+    let short = |subject| {
+        let form = ShortForm {
+            subject,
+            number: 7,
+            digest: Hash([3; 32]),
+        };
+        sign_bytes(domain::SHORT, &form)
+    };
+    vec![
+        short(Subject::Record(chain())),
+        short(Subject::Directive(7777)),
+    ]
 }
 
 /// The shorter ones of the published test vectors.

@@ -87,6 +87,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "a summary from the active replica, which `genesis-summary` covers",
     ),
     (
+        "registry/server/src/restored_from.rs",
+        "a bounded list of paths that `restore` wrote; an unreadable one counts as empty",
+    ),
+    (
         "registry/src/replica/witness.rs",
         "the replica's own file of a few numbers",
     ),

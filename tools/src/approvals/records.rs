@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use axolotl_common::{Appointment, ChainRef, EpochRecord};
+use axolotl_common::{Appointment, ChainRef, Epoch, Hash};
 use axolotl_storage::files::{create_private_dir, read_if_there, write_atomic};
 use clap::Args;
 
@@ -34,15 +34,15 @@ impl RecordsArgs {
         &self,
         key: &Path,
         chain: &ChainRef,
-        record: &EpochRecord,
+        number: Epoch,
+        record: Hash,
     ) -> anyhow::Result<()> {
-        let entry = format!("{}-{}", chain.genesis, record.number);
-        match self.reserve(key, &entry, &record.hash(chain).to_string())? {
+        let entry = format!("{}-{number}", chain.genesis);
+        match self.reserve(key, &entry, &record.to_string())? {
             None => Ok(()),
             Some(path) => bail!(
-                "epoch {}: another record was signed with this number, and this one is refused; if no node follows the \
+                "epoch {number}: another record was signed with this number, and this one is refused; if no node follows the \
                  other record or ever will, remove {}",
-                record.number,
                 path.display()
             ),
         }

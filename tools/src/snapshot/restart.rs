@@ -19,6 +19,7 @@ use axolotl_common::{
     owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession, complete_charter},
     recovery::{RestartFault, old_validator, restart_record},
     registry_api::EndorsementRequest,
+    short_form::Form,
 };
 use axolotl_genesis::read_validator;
 use axolotl_ledger::ChainSpec;
@@ -33,7 +34,7 @@ use super::{open_chain, parameters_of};
 use crate::{
     approvals::read_key,
     keys::{KeyPasswordArgs, check_data_dir},
-    up::old_site,
+    local::old_site,
 };
 
 /// Steps of a restart.
@@ -241,7 +242,9 @@ impl Restart {
             self.appointment.as_ref(),
         );
         check_succession(&chain.spec().chain, &head.validators, &record)?;
-        let message = record.sign_bytes(&chain.spec().chain);
+        // The registry learns from this form which one the chain has.
+        let form = Form::short_if(chain.params()?.newest().short_signatures);
+        let message = record.signable(&chain.spec().chain).bytes(form);
         let signature = match key {
             AuthorityKey::Here(key) => key.sign(&message),
             AuthorityKey::Outside(command) => command.sign(&message).await?,

@@ -688,6 +688,15 @@ fn a_reward_needs_the_offline_keys() {
 }
 
 #[test]
+fn the_short_form_binds_its_record_and_needs_adoption() {
+    use sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
+    let altered = |seed| schedules::short_signed(seed, &[Adoption, Altered]);
+    finds(OfAll::ShortFormWithoutDigest, "approval", 3, altered);
+    let early = |seed| schedules::short_signed(seed, &[GasLimit]);
+    finds(Mutant::ShortFormUnadopted, "form", 3, early);
+}
+
+#[test]
 fn a_fork_needs_a_quorum_that_knows_it() {
     let setup = schedules::fork_without_quorum;
     finds(Mutant::UnknownForkActivated, "progress", 5, setup);

@@ -16,6 +16,8 @@ pub(crate) struct Outlook {
     pub(crate) generation: u64,
     /// See [`Situation::fixed_administrators`].
     pub(crate) fixed_administrators: bool,
+    /// Whether the chain has adopted the short form of signatures.
+    pub(crate) short_signatures: bool,
     /// Connected peers that could vote.
     caught_up: BTreeSet<PublicKey>,
     /// Peers that closed their connection, or must not vote.
@@ -33,6 +35,7 @@ impl From<&Situation> for Outlook {
         Self {
             generation: situation.obeyed_generation(),
             fixed_administrators: situation.fixed_administrators,
+            short_signatures: situation.params.newest().short_signatures,
             caught_up: caught_up.map(|peer| peer.key).collect(),
             down: situation
                 .closed

@@ -75,6 +75,7 @@ fn judge(
         is_silent: &is_silent,
         is_live: &|key| !is_silent(key),
         fixed_administrators: false,
+        short_signatures: false,
     };
     view.judge(signed, known).err().map(|fault| fault.code())
 }

@@ -52,3 +52,20 @@ fn waiting_changes_a_gas_limit_and_only_approval_a_reward() {
         }
     }
 }
+
+#[test]
+fn the_short_form_counts_once_it_is_adopted_and_only_for_what_was_signed() {
+    use crate::sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
+    for (records, changes) in [
+        (&[GasLimit][..], false),
+        (&[Adoption, GasLimit], true),
+        (&[Adoption, Altered], false),
+    ] {
+        for seed in 0..3 {
+            let outcome = crate::sim::run(schedules::short_signed(seed, records))
+                .unwrap_or_else(|(violation, trace)| panic!("{trace}\nseed {seed}: {violation:?}"));
+            let changed = outcome.tally.contains_key("parameters changed");
+            assert_eq!(changed, changes, "seed {seed}: {records:?}");
+        }
+    }
+}

@@ -82,10 +82,23 @@ pub(crate) enum Fault {
     Fork { old: usize, notice: u64 },
     /// The authority's key signs a record with a block reward, or else with a gas limit. So many holders of offline keys approve.
     Params { reward: bool, holders: usize },
+    /// The authority's key signs a parameter record in the short form.
+    ShortSigned(ShortSigned),
     /// Faults where quorums are lost.
     Loss(LossFault),
     /// Faults of the nodes that a registry runs.
     Fleet(FleetFault),
+}
+
+/// What a record in the short form does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShortSigned {
+    /// It switches the chain to that form.
+    Adoption,
+    /// It sets a gas limit.
+    GasLimit,
+    /// As that, but somebody has changed the value under the signature.
+    Altered,
 }
 
 /// Change of the validators in a record.

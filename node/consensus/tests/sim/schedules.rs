@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     byzantine::ActorKind,
-    faults::{Change, Fault, Plan},
+    faults::{Change, Fault, Plan, ShortSigned},
     losses::{Expect, LossFault, Trap, plain, setup},
     net::Micros,
     random_setup,
@@ -102,6 +102,16 @@ pub(crate) fn params(seed: u64, reward: bool, holders: usize) -> Setup {
     let mut setup = fork(seed, 0);
     setup.plan.events = vec![(SECOND, Fault::Params { reward, holders })];
     setup.guarded = true;
+    setup
+}
+
+/// The authority's key signs these records in the short form, each after the change delay of the last.
+pub(crate) fn short_signed(seed: u64, records: &[ShortSigned]) -> Setup {
+    let mut setup = params(seed, false, 0);
+    let times = (0..).map(|turn| SECOND + turn * 6 * SECOND);
+    let faults = records.iter().map(|what| Fault::ShortSigned(*what));
+    setup.plan.events = times.zip(faults).collect();
+    setup.plan.heal_at = setup.plan.heal_at.max(14 * SECOND);
     setup
 }
 

@@ -26,5 +26,6 @@ pub mod planner;
 pub(crate) mod progress;
 pub mod recovery;
 pub mod settings;
+pub(crate) mod signatures;
 pub mod state;
 pub(crate) mod witnesses;

@@ -1,8 +1,7 @@
 //! Settings of one process, and the signer of the authority.
 
 use axolotl_common::{
-    Appointment, ChainRef, EpochRecord, KeyPair, PublicKey, Signature, SignedRecord,
-    genesis::GenesisTemplate,
+    Appointment, EpochRecord, KeyPair, PublicKey, Signature, SignedRecord, genesis::GenesisTemplate,
 };
 
 use crate::types::rules::Rules;
@@ -21,9 +20,15 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Signs a record.
-    pub(super) fn sign(&self, chain: &ChainRef, record: EpochRecord) -> SignedRecord {
-        let signature = self.authority.sign(&record.sign_bytes(chain));
+    /// Whether a chain that is formed here takes the short form of signatures, if its validators know it.
+    pub(crate) fn founds_short(&self) -> bool {
+        let is_outside = matches!(self.authority, AuthoritySigner::Outside(_));
+        self.genesis.short_signatures().unwrap_or(is_outside)
+    }
+
+    /// Signs a record, by the message that its chain requires.
+    pub(super) fn sign(&self, message: &[u8], record: EpochRecord) -> SignedRecord {
+        let signature = self.authority.sign(message);
         SignedRecord {
             appointment: self.appointment.clone(),
             ..record.with_signature(signature)

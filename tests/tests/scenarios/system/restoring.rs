@@ -27,6 +27,7 @@ mod procedures;
 mod repairs;
 mod shares;
 mod signers;
+mod small_signers;
 mod targets;
 
 use std::fs;

@@ -188,6 +188,7 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         fee_recipient,
         block_reward,
         permissions: _,
+        short_signatures: _,
     } = *params;
     [
         ("gasLimit", json!(gas_limit.to_string())),

@@ -1,4 +1,4 @@
-use axolotl_common::{ChainId, Epoch, Hash, Height, KeyPair};
+use axolotl_common::{ChainId, EpochRecord, Height, KeyPair};
 
 use super::*;
 
@@ -21,7 +21,9 @@ fn a_number_is_signed_for_one_record() {
             ..EpochRecord::genesis(&chain, Vec::new())
         };
         let records = RecordsArgs::default();
-        records.reserve_epoch(&key, &chain, &record).is_ok()
+        records
+            .reserve_epoch(&key, &chain, record.number, record.hash(&chain))
+            .is_ok()
     };
     assert!(signs(1, 5, 100));
     assert!(signs(1, 5, 100), "the registry asked again");

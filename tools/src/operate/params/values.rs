@@ -72,6 +72,13 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             let reward = u128::try_from(wei()?).ok();
             update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));
         }
+        Param::ShortSignatures => {
+            let is_on = ["on", "true"]
+                .iter()
+                .any(|on| text.eq_ignore_ascii_case(on));
+            ensure!(is_on, "expected `on`; it cannot be switched off");
+            update.short_signatures = true;
+        }
         Param::Permissions => {
             let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \
                           every account a role";

@@ -29,9 +29,9 @@ APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
 def is_healthy_enough(status: Json) -> bool:
-    """This run may be what repairs certificates or the backup, and old blocks can take hours. Earlier releases list no failed checks."""
+    """This run may be what repairs certificates, backup or signer, and old blocks can take hours. Earlier releases list no checks."""
     codes = [check["code"] for check in status.get("failed_checks", [])]
-    return bool(codes) and all(code.startswith(("certificate_", "backup_", "history_restoring")) for code in codes)
+    return bool(codes) and all(code.startswith(("certificate_", "backup_", "history_restoring", "signer_limited")) for code in codes)
 
 
 def is_archived(status: Json, height: Any) -> bool:

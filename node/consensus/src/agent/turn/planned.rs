@@ -37,6 +37,7 @@ impl Turn<'_> {
             is_silent: &|key| driver.is_silent(now, key),
             is_live: &|key| outlook.is_live(driver, now, validators, key),
             fixed_administrators: outlook.fixed_administrators,
+            short_signatures: outlook.short_signatures,
         };
         look(self.pending, &standing, &view)
     }

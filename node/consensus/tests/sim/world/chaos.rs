@@ -120,6 +120,7 @@ impl World {
             }
             Fault::NewEpoch(change) => self.new_epoch(change)?,
             Fault::Fork { notice, .. } => self.activate_fork(notice)?,
+            Fault::ShortSigned(what) => self.sign_short(what)?,
             Fault::Params { reward, holders } => self.change_params(reward, holders)?,
             Fault::Loss(fault) => self.loss_fault(fault)?,
             Fault::Fleet(fault) => self.fleet_fault(fault)?,

@@ -3,46 +3,43 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Approval, Decision, Epoch, EpochRecord, ParamsChange,
+    Approval, Decision, Epoch, EpochRecord, ParamsChange, SignedRecord,
     membership::RecordKind,
     params::{ParamsRequest, ParamsUpdate, Wei},
+    short_form::Form,
 };
 
 use super::{World, thief::OFFLINE};
 use crate::sim::{
-    faults::Fault,
+    faults::{Fault, ShortSigned},
     invariants::Violation,
     ledger::{Stored, authority, chain_ref, key},
 };
 
 /// Over well within a run.
 const CHANGE_DELAY: Duration = Duration::from_secs(2);
+const ADOPTED: &str = "short form adopted";
+/// The gas limit that the authority signs, and one that it never does.
+const GAS_LIMITS: (u64, u64) = (30_000_000, 31_000_000);
 
 impl World {
     /// Returns the change delay of a run in which parameters are changed.
     pub(super) fn params_delay(&self) -> Option<Duration> {
         let mut faults = self.setup.plan.events.iter();
         faults
-            .any(|(_, fault)| matches!(fault, Fault::Params { .. }))
+            .any(|(_, fault)| matches!(fault, Fault::Params { .. } | Fault::ShortSigned(_)))
             .then_some(CHANGE_DELAY)
     }
 
-    /// Signs a parameter record, and sends it to every node.
-    pub(super) fn change_params(&mut self, reward: bool, holders: usize) -> Result<(), Violation> {
+    /// Returns the record that sets these values on the longest chain.
+    fn params_record(&self, values: ParamsUpdate) -> Option<EpochRecord> {
         let chains = self.nodes.iter().map(|node| &node.disk.chain);
-        let Some(chain) = chains.max_by_key(|chain| chain.height()) else {
-            return Ok(());
-        };
-        let values = ParamsUpdate {
-            block_reward: reward.then_some(Wei(1)),
-            gas_limit: (!reward).then_some(30_000_000),
-            ..ParamsUpdate::default()
-        };
+        let chain = chains.max_by_key(|chain| chain.height())?;
         let request = Box::new(ParamsRequest {
             values,
             height: None,
         });
-        let record = EpochRecord {
+        Some(EpochRecord {
             number: Epoch(chain.set.epoch().0 + 1),
             kind: RecordKind::Params(ParamsChange::Set(request)),
             succeeds: chain.set.record_hash(),
@@ -51,6 +48,38 @@ impl World {
             expiry_height: None,
             handover: None,
             ownership: None,
+        })
+    }
+
+    /// Signs a parameter record in the short form, and sends it to every node.
+    pub(super) fn sign_short(&mut self, what: ShortSigned) -> Result<(), Violation> {
+        let record = |gas_limit| {
+            self.params_record(ParamsUpdate {
+                gas_limit: (what != ShortSigned::Adoption).then_some(gas_limit),
+                short_signatures: what == ShortSigned::Adoption,
+                ..ParamsUpdate::default()
+            })
+        };
+        let Some((genuine, altered)) = record(GAS_LIMITS.0).zip(record(GAS_LIMITS.1)) else {
+            return Ok(());
+        };
+        let signature = authority().sign(&genuine.signable(&chain_ref()).bytes(Form::Short));
+        let sent = match what {
+            ShortSigned::Altered => altered,
+            _ => genuine,
+        };
+        self.send_params(sent.with_signature(signature))
+    }
+
+    /// Signs a parameter record, and sends it to every node.
+    pub(super) fn change_params(&mut self, reward: bool, holders: usize) -> Result<(), Violation> {
+        let values = ParamsUpdate {
+            block_reward: reward.then_some(Wei(1)),
+            gas_limit: (!reward).then_some(GAS_LIMITS.0),
+            ..ParamsUpdate::default()
+        };
+        let Some(record) = self.params_record(values) else {
+            return Ok(());
         };
         let decision = Decision::Record {
             hash: record.hash(&chain_ref()),
@@ -58,6 +87,10 @@ impl World {
         let approve = |number: &usize| Approval::new(&chain_ref(), &decision, &key(*number));
         let mut signed = record.sign(&chain_ref(), &authority());
         signed.approvals = OFFLINE[..holders].iter().map(approve).collect();
+        self.send_params(signed)
+    }
+
+    fn send_params(&mut self, signed: SignedRecord) -> Result<(), Violation> {
         self.record = Some(signed);
         for node in 0..self.nodes.len() {
             self.directive_record(node)?;
@@ -65,7 +98,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that no block sets a reward that fewer than two holders of offline keys have approved.
+    /// Checks that no block sets a reward that fewer than two holders of offline keys have approved, or a value that nobody signed,
+    /// and that the short form is final only once it is adopted.
     pub(super) fn check_params(&mut self, stored: &Stored) -> Result<(), Violation> {
         let Some(signed) = &stored.block.record else {
             return Ok(());
@@ -73,7 +107,22 @@ impl World {
         let Some(request) = signed.record.kind.params().and_then(ParamsChange::request) else {
             return Ok(());
         };
+        if signed.record.adopts_short_form() {
+            self.count(ADOPTED);
+            return Ok(());
+        }
         self.count("parameters changed");
+        if request.values.gas_limit == Some(GAS_LIMITS.1) {
+            return self.broken("approval", "an altered record is final".to_owned());
+        }
+        if signed.form(&chain_ref(), &authority().public()) == Some(Form::Short)
+            && !self.tally.contains_key(ADOPTED)
+        {
+            return self.broken(
+                "form",
+                "a record that earlier releases cannot verify is final".to_owned(),
+            );
+        }
         let holders = signed.approvals.len();
         match request.values.block_reward.is_some() && holders < 2 {
             true => self.broken(

@@ -156,6 +156,13 @@ pub enum Warning {
         /// Why the last delivery failed.
         cause: String,
     },
+    /// `AUTHORITY_COMMAND` refuses a message of the size that a recovery may need.
+    SignerLimited {
+        /// That size.
+        bytes: usize,
+        /// The program's answer.
+        fault: Notice,
+    },
     /// The active replica is the only one.
     NoStandby,
     /// Running nodes were started with settings that have changed since.
@@ -198,6 +205,12 @@ impl Warning {
                 epoch: Epoch(9),
                 change: "set gas-limit=30000000".to_owned(),
             }),
+            warning("AxolotlHealingBlocked")
+                .fails_strict()
+                .of(&Self::SignerLimited {
+                    bytes: 9_424,
+                    fault: Notice::new("signer_failed", "the message is too long"),
+                }),
             warning("AxolotlNoStandbyRegistry")
                 .after(60)
                 .fails_strict()
@@ -315,6 +328,11 @@ impl fmt::Display for Warning {
                 "GENESIS_TEMPLATE_FILE has no effect: this chain was created from a different genesis ({differences}); unset it, \
                  or start a new chain in another directory"
             ),
+            Self::SignerLimited { bytes, fault } => write!(
+                f,
+                "the signer refuses a message of {bytes} bytes, so it may not sign the recovery of a lost quorum ({fault}). Run \
+                 `axolotl params set short-signatures=on`; that ends rollback to 0.5"
+            ),
             Self::NoStandby => f.write_str(
                 "no standby replica is running, so nothing takes over if this registry fails; start another one with the same STORE_URL",
             ),
@@ -396,6 +414,8 @@ pub(crate) struct ShellReports {
     pub(crate) delivery_failure: Option<String>,
     /// Running nodes that were started with other settings than the current ones.
     pub(crate) stale_nodes: Vec<NodeId>,
+    /// Size of a message that the signer refuses although it signs short ones, and its answer.
+    pub(crate) signer_limit: Option<(usize, Notice)>,
     /// The replicas and their store.
     pub(crate) control: ControlPlane,
 }
@@ -418,8 +438,10 @@ impl ShellReports {
                 }),
                 MemberHealth::Up | MemberHealth::Unknown => None,
             });
+        let refused = self.signer_limit.clone();
         undelivered
             .into_iter()
+            .chain(refused.map(|(bytes, fault)| Warning::SignerLimited { bytes, fault }))
             .chain(stale)
             .chain(alone)
             .chain(down)

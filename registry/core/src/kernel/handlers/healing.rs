@@ -146,7 +146,7 @@ impl Healing<'_> {
     /// Makes a change durable, applies it, and reports it.
     fn perform(&mut self, change: Change, milestone: Milestone) {
         let membership = &mut self.state.membership;
-        let Some(reference) = membership.chain().map(|chain| chain.document.chain()) else {
+        let Some(chain) = membership.chain() else {
             return;
         };
         match &change {
@@ -164,7 +164,9 @@ impl Healing<'_> {
                 let signed = SignedRecord {
                     acknowledgements: acknowledgements.clone(),
                     approvals: self.recovery.memory().ledger.approvals.clone(),
-                    ..self.settings.sign(&reference, (**draft).clone())
+                    ..self
+                        .settings
+                        .sign(&chain.message_of(draft), (**draft).clone())
                 };
                 membership.add(signed, Source::Recovery(*ballot), self.out);
             }

@@ -1,13 +1,14 @@
 //! Calls of nodes: registration, heartbeats, reports; and the forming of the genesis.
 
 use axolotl_common::{
-    NodeId, PublicKey,
+    Member, NodeId, PublicKey,
     genesis::GenesisError,
     membership::MAX_MEMBERS,
     registry_api::{
         HealthResponse, Heartbeat, RefusalProof, RegisterRequest, RegisterResponse,
         hold_sign_bytes, refusal_sign_bytes,
     },
+    short_form::{Form, SHORT_FORM_VERSION},
     tokens::TokenId,
 };
 
@@ -231,11 +232,19 @@ impl Registrar<'_> {
         let labels = validators.iter().map(|m| m.node_id.clone()).collect();
         let authority = &self.settings.authority;
         let seconds = self.out.at.wall_ms / 1_000;
-        let template = &self.settings.genesis;
+        let knows_short_form = |member: &Member| {
+            let node = self.state.nodes.by_key(&member.public_key);
+            node.is_some_and(|node| node.record.versions.params >= SHORT_FORM_VERSION)
+        };
+        let mut template = self.settings.genesis.clone();
+        if self.settings.founds_short() && validators.iter().all(knows_short_form) {
+            template = template.preferring_short_signatures();
+        }
         let document = template.form(&validators, &authority.public(), seconds)?;
         let chain = document.chain();
         let record = document.epoch();
-        let signature = authority.sign(&record.sign_bytes(&chain));
+        let form = Form::short_if(document.axolotl().short_signatures);
+        let signature = authority.sign(&record.signable(&chain).bytes(form));
         let record = record.with_signature(signature);
         self.state.membership.form(document, record, self.out);
         self.out.event(&Occurrence::GenesisFormed {

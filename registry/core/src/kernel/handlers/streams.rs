@@ -14,7 +14,7 @@ use super::notices;
 use crate::{
     kernel::{
         discovery, membership::chain::Chain, observe::access, recovery::Recovery,
-        settings::Settings, state::State,
+        settings::Settings, signatures, state::State,
     },
     types::{
         call::{CallError, Signed},
@@ -233,11 +233,15 @@ impl Streams<'_> {
             .filter(|_| has_peers && self.settings.appointment.is_some())
             .map(|chain| owner_changes(chain, synced));
         orders.extend(self.state.nodes.take_orders(&stream.label));
+        let form = signatures::directive_form(self.state, self.settings, &to);
         let sign = |order| {
             sent.number += 1;
             let unsigned = SignedDirective::unsigned(chain_id, to, sent.number, order);
             SignedDirective {
-                signature: self.settings.authority.sign(&unsigned.sign_bytes()),
+                signature: self
+                    .settings
+                    .authority
+                    .sign(&unsigned.signable().bytes(form)),
                 appointment: self.settings.appointment.clone(),
                 owner_changes: owner_changes
                     .take_if(|_| matches!(unsigned.directive, Directive::Peers { .. }))

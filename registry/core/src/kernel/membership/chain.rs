@@ -12,6 +12,7 @@ use axolotl_common::{
     owners::{Ownership, complete_charter, deciders},
     proposal::Motion,
     recovery::Sets,
+    short_form::Form,
 };
 
 use super::{
@@ -75,6 +76,8 @@ pub struct Chain {
     pub params_version: u32,
     /// Whether those records reach back to the genesis. After a restart from a snapshot they do not.
     pub has_all_records: bool,
+    /// Whether the oldest of those records is a restart in the short form: a record that this store lacks has adopted it.
+    restarted_short: bool,
     /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
     /// block: see [`Self::waiting`].
     pub pending: Option<SignedRecord>,
@@ -121,6 +124,7 @@ impl Chain {
             params_epoch: None,
             params_version: 0,
             has_all_records: true,
+            restarted_short: false,
             timeline: Epoch(0),
             document,
             records: [(record.record.number, record)].into(),
@@ -175,6 +179,25 @@ impl Chain {
         self.params_version = changes.map(ParamsChange::version).max().unwrap_or(0);
         let first = self.succession().last().map(|record| record.number);
         self.has_all_records = first == Some(Epoch(0));
+        let oldest = first.and_then(|number| self.records.get(&number));
+        self.restarted_short = oldest.is_some_and(|signed| {
+            let appointed = signed.appointment.as_ref().map(|one| one.key);
+            let key = appointed.or(self.authorities.first);
+            signed.record.kind == RecordKind::Restart
+                && key.and_then(|key| signed.form(&self.document.chain(), &key))
+                    == Some(Form::Short)
+        });
+    }
+
+    /// Whether the chain has adopted the short form of signatures.
+    pub fn signs_short(&self) -> bool {
+        self.params.newest().short_signatures || self.restarted_short
+    }
+
+    /// Returns the bytes of a new record that the authority signs.
+    pub fn message_of(&self, record: &EpochRecord) -> Vec<u8> {
+        let form = Form::short_if(self.signs_short() || record.adopts_short_form());
+        record.signable(&self.document.chain()).bytes(form)
     }
 
     /// Returns the records from the one in force down to the genesis, without those that came to nothing.
@@ -468,7 +491,7 @@ impl Chain {
         if pending.is_some_and(|pending| pending.kind.stands_alone() || has_them(pending)) {
             return None;
         }
-        Some(settings.sign(&self.document.chain(), record))
+        Some(settings.sign(&self.message_of(&record), record))
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` while a change of the
@@ -500,7 +523,7 @@ impl Chain {
             head,
             settings,
         );
-        Some(settings.sign(&self.document.chain(), record))
+        Some(settings.sign(&self.message_of(&record), record))
     }
 
     /// Returns the height from which a record that is signed now is void.

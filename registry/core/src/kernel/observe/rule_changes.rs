@@ -3,6 +3,7 @@
 use axolotl_common::{
     Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
     params::{FixedParams, ParamsFault},
+    registry_api::NodeState,
 };
 
 use crate::{
@@ -23,7 +24,7 @@ pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), 
     let head = state.head(now);
     match change {
         SeatChange::Fork { change } => check_forks(state, chain, *change, head),
-        SeatChange::Params { change } => check_params(state, chain, change, head),
+        SeatChange::Params { change } => check_params(state, chain, change, now),
         _ => Ok(()),
     }
 }
@@ -53,13 +54,31 @@ fn check_params(
     state: &State,
     chain: &Chain,
     change: &ParamsChange,
-    head: Height,
+    now: Now,
 ) -> Result<(), Refusal> {
+    let head = state.head(now);
     // A withdrawal may be about a fork, on validators that know no parameter records.
     let withdraws_fork = *change == ParamsChange::Withdraw
         && state.params_version(chain) == 0
         && chain.ownerships().next().is_none();
-    let nodes = lacking(state, chain, |versions| versions.params < change.version());
+    let is_old = |versions: &Versions| versions.params < change.version();
+    let mut nodes = lacking(state, chain, is_old);
+    if change
+        .request()
+        .is_some_and(|request| request.values.short_signatures)
+    {
+        // A spare of an earlier release could not take a seat afterwards, nor an observer follow.
+        let verdicts = state.verdicts(now);
+        let others = state.nodes.all().values().filter(|node| {
+            state.is_trusted(&node.record)
+                && !chain.validators.contains(&node.record.public_key)
+                && is_old(&node.record.versions)
+                && verdicts
+                    .get(&node.record.label)
+                    .is_some_and(|one| one.state == NodeState::Healthy)
+        });
+        nodes.extend(others.map(|node| node.record.label.clone()));
+    }
     if !nodes.is_empty() && (withdraws_fork || change.request().is_some()) {
         return Err(Refusal::ParamsUnknown { nodes });
     }

@@ -1,0 +1,49 @@
+use axolotl_common::{
+    ChainId, ChainRef, Hash, KeyPair, PublicKey, key_file,
+    registry_api::{Directive, SignedDirective},
+    short_form::Form,
+};
+use clap::Parser;
+
+use super::*;
+
+#[derive(Parser)]
+struct Command {
+    #[command(flatten)]
+    args: SignArgs,
+}
+
+#[test]
+fn a_number_gets_one_record_in_any_form_and_a_bare_digest_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("key");
+    std::fs::write(
+        &file,
+        &*key_file::write(&KeyPair::from_seed(&[1; 32]), None),
+    )
+    .unwrap();
+    let Command { args } = Command::parse_from(["sign", "--key", file.to_str().unwrap()]);
+    let signs = |bytes: &[u8]| signature(&args, bytes).is_ok();
+    let chain = ChainRef {
+        id: ChainId(7),
+        genesis: Hash([7; 32]),
+    };
+    let record = |number, content| EpochRecord {
+        number: Epoch(number),
+        succeeds: Hash([content; 32]),
+        ..EpochRecord::genesis(&chain, Vec::new())
+    };
+    let forms = [Form::Long, Form::Short];
+    for (number, first) in (1..).zip(forms) {
+        let bytes = |content, form| record(number, content).signable(&chain).bytes(form);
+        assert!(signs(&bytes(1, first)));
+        for form in forms {
+            assert!(signs(&bytes(1, form)) && !signs(&bytes(2, form)));
+        }
+    }
+    let digest = record(9, 1).hash(&chain).0;
+    assert!(!signs(&digest) && !signs(&[domain::SHORT, &digest].concat()));
+    let directive = SignedDirective::unsigned(7, PublicKey([2; 32]), 1, Directive::Probe);
+    assert!(signs(&directive.signable().bytes(Form::Short)));
+    assert!(signs(&SignedDirective::probe_bytes(9_000)) && signs(domain::HOLD));
+}
