@@ -55,7 +55,7 @@ pub use self::{
     self_status::NodeSelfStatus,
     spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
-    upgrades::{UpgradePhase, UpgradeRequest, UpgradeStatus},
+    upgrades::{NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
         LatencyReport, ProposalFaultReport, ProposalFaults, SILENT_AFTER, SILENT_HEIGHTS, Symptom,
         SymptomCode, VoteReport,

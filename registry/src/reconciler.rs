@@ -312,7 +312,7 @@ impl Reconciler {
     async fn check(&self) -> Result<(), ServiceError> {
         let release = self
             .registry
-            .with_core(|core, _| core.cluster().upgrades.proven().map(str::to_owned))
+            .with_core(|core, _| core.cluster().upgrades.proven())
             .await?;
         let fault = self.runtime.check(release.as_deref()).await.err();
         let fault = fault.map(|error| error.notice());
@@ -374,6 +374,12 @@ impl Reconciler {
         for double in self.registry.observe(found, data, missed).await? {
             tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
             self.stop(&double).await;
+        }
+        // Before the first start of a node, which would otherwise take a new value without an upgrade.
+        if let Some(setting) = self.runtime.declared_release().await {
+            self.registry
+                .input(move |core, at| core.release_declared(at, setting))
+                .await?;
         }
         self.check().await?;
         self.looked = Some(self.registry.now());

@@ -335,6 +335,7 @@ impl Store {
                 *found.evidence.validator()
             })?,
             swap: self.get_meta("swap")?,
+            seen_releases: self.get_meta("seen_releases")?,
             accepted_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
             observers: self.get_meta("observers")?.unwrap_or_default(),
             backup: self.get_meta("backup")?,

@@ -27,6 +27,9 @@ Usage: ./tests/kubernetes/cluster.sh COMMAND
   cut N | heal N           disconnect or reconnect its network
   api-off | api-on         stop or start the API server
   volumes COUNT            create volumes of the class `moving`, which any machine can mount
+  tied-volumes COUNT       create so many of the class `tied` on each machine, which only that one can mount
+  store                    start an etcd for registry replicas, at port 2479 of the control plane
+  within N COMMAND         run a command in the network of machine N, which reaches Services
   kubectl ARGUMENTS        run kubectl as the cluster's administrator
   helm ARGUMENTS           run helm as the cluster's administrator
 
@@ -130,7 +133,7 @@ down() {
     for directory in "$cluster"/machine*/; do
         [[ ! -d $directory ]] || machine_off "$(basename "$directory" | tr -dc 0-9)"
     done
-    for name in list-proxy scheduler controllers api-server etcd; do stop_service "$name"; done
+    for name in replicas-store dns list-proxy scheduler controllers api-server etcd; do stop_service "$name"; done
     # A mount is busy until the last process is gone.
     for _ in {1..50}; do
         while IFS= read -r place; do umount "$place" 2>/dev/null || true; done \
@@ -148,32 +151,32 @@ down() {
 }
 
 # Static local volumes: unlike hostPath volumes they honour fsGroup, so unprivileged pods can write to them.
-make_volumes() { # count
-    [[ ${1:-} =~ ^[1-9][0-9]?$ ]] || die "volumes: expected a number, 1 to 99"
+make_volumes() { # class, count, prefix of their names, requirement on the host name
+    [[ ${2:-} =~ ^[1-9][0-9]?$ ]] || die "volumes: expected a number, 1 to 99"
     local number
     {
-        cat <<'YAML'
+        cat <<YAML
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {name: moving}
+metadata: {name: $1}
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 YAML
-        for number in $(seq "$1"); do
-            mkdir -p "$cluster/volumes/$number"
+        for number in $(seq "$2"); do
+            mkdir -p "$cluster/volumes/$3-$number"
             cat <<YAML
 ---
 apiVersion: v1
 kind: PersistentVolume
-metadata: {name: moving-$number}
+metadata: {name: $3-$number}
 spec:
   capacity: {storage: 10Gi}
   accessModes: [ReadWriteOnce]
   persistentVolumeReclaimPolicy: Retain
-  storageClassName: moving
-  local: {path: $cluster/volumes/$number}
+  storageClassName: $1
+  local: {path: $cluster/volumes/$3-$number}
   nodeAffinity:
-    required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}
+    required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, $4}]}]}
 YAML
         done
     } | kubectl apply -f - >/dev/null
@@ -202,7 +205,18 @@ api-on)
     start_api_server
     start_scheduler
     ;;
-volumes) make_volumes "${2:-}" ;;
+volumes) make_volumes moving "${2:-}" moving "operator: Exists" ;;
+tied-volumes)
+    for directory in "$cluster"/machine*/; do
+        name=axk$(basename "$directory" | tr -dc 0-9)
+        make_volumes tied "${2:-}" "tied-$name" "operator: In, values: [$name]"
+    done
+    ;;
+store) start_replicas_store ;;
+within)
+    need_machine "${2:-}"
+    inside "axk$2" "${@:3}"
+    ;;
 kubectl) exec kubectl "${@:2}" ;;
 helm) exec "$here/helm.sh" "${@:2}" ;;
 run-machine) run_machine "$2" ;;

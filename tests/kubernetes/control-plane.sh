@@ -79,17 +79,44 @@ start_control_plane() {
     # Only the controllers that the manifests and the faults depend on.
     local controllers=deployment,replicaset,disruption,garbagecollector,podgc,namespace,resourcequota,endpointslice
     controllers+=,serviceaccount,root-ca-cert-publisher,nodelifecycle,taint-eviction-controller
-    controllers+=,persistentvolume-binder,pvc-protection,pv-protection,job
+    controllers+=,persistentvolume-binder,pvc-protection,pv-protection,job,statefulset,endpoint
     # Streaming lists (WatchListClient) need a newer etcd than conda-forge has.
     start_service controllers kube-controller-manager --kubeconfig "$keys/controllers.conf" \
         --service-account-private-key-file "$keys/accounts.key" --root-ca-file "$keys/ca.crt" \
         --use-service-account-credentials --leader-elect=false --secure-port 0 \
         --controllers "$controllers" --node-monitor-grace-period 40s --feature-gates WatchListClient=false
     start_scheduler
+    start_dns
     # The tests poll these lists several times a second, and each start of kubectl costs 0.1 s of CPU time.
     # The proxy has no authentication, so it is read-only and serves nothing else.
     start_service list-proxy kubectl proxy --address "$control_plane" --port 8001 --accept-hosts "^$control_plane\$" \
         --accept-paths '^/api/v1/namespaces/axolotl/(pods|persistentvolumeclaims)$' --reject-methods '^[^G]'
+}
+
+# Answers for the cluster's own names, and denies all others at once.
+start_dns() {
+    cat >"$cluster/Corefile" <<TEXT
+cluster.local {
+    kubernetes {
+        kubeconfig $kubeconfig tests
+    }
+}
+. {
+    template ANY ANY {
+        rcode NXDOMAIN
+    }
+}
+TEXT
+    start_service dns "$dns_home/bin/coredns" -conf "$cluster/Corefile"
+}
+
+# The store of registry replicas, on no machine that a test can lose.
+start_replicas_store() {
+    start_service replicas-store etcd --data-dir "$cluster/replicas-store" --logger zap --log-level warn \
+        --listen-client-urls "http://$control_plane:2479" --advertise-client-urls "http://$control_plane:2479" \
+        --listen-peer-urls http://127.0.0.1:2480 --initial-advertise-peer-urls http://127.0.0.1:2480 \
+        --initial-cluster default=http://127.0.0.1:2480
+    wait_for "the replicas' etcd" 30 curl --noproxy '*' -sf "http://$control_plane:2479/health"
 }
 
 start_scheduler() {

@@ -1,4 +1,4 @@
-# The chart on the test cluster, which has the images already and no DNS server.
+# The chart on the test cluster, which has the images already. With a fixed address it needs no DNS.
 images:
   node: {tag: test}
   registry: {tag: test}

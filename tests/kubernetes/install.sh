@@ -13,7 +13,7 @@ case ${1:-} in
     cat <<'TEXT'
 Usage: ./tests/kubernetes/install.sh
 
-Installs Kubernetes, etcd, the CNI plugins and Helm from conda-forge into ~/.cache/axolotl/conda (needs micromamba),
+Installs Kubernetes, etcd, the CNI plugins, CoreDNS and Helm from conda-forge into ~/.cache/axolotl/conda (needs micromamba),
 and missing system tools such as containerd with apt-get (needs root). Does nothing if everything is installed.
 The cluster also needs a running Docker engine, from which it copies images.
 TEXT
@@ -31,4 +31,5 @@ if ((${#missing[@]} > 0)); then
     DEBIAN_FRONTEND=noninteractive apt-get install -y -q -o DPkg::Lock::Timeout=300 "${missing[@]}"
 fi
 conda_environment kubernetes "${kubernetes_packages[@]}" >/dev/null
+conda_environment coredns "${dns_packages[@]}" >/dev/null
 conda_environment helm "${helm_packages[@]}" >/dev/null

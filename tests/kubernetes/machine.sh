@@ -56,6 +56,8 @@ volumePluginDir: $home/lib/volume-plugins
 failSwapOn: false
 oomScoreAdj: 0
 resolvConf: ""
+clusterDomain: cluster.local
+clusterDNS: [$control_plane]
 # Images cannot be pulled again, so keep them however full the host's disk is.
 imageGCHighThresholdPercent: 100
 nodeStatusUpdateFrequency: 2s

@@ -6,6 +6,8 @@
 
 kubernetes_packages=(kubernetes-{server,node,client}"=1.34.3" "etcd=3.4.16" "cni-plugins=1.3.0")
 kubernetes_home=$(conda_prefix kubernetes "${kubernetes_packages[@]}")
+dns_packages=("coredns=1.8.4")
+dns_home=$(conda_prefix coredns "${dns_packages[@]}")
 helm_packages=("kubernetes-helm=4.2.0")
 
 # Prints the Debian package of each required tool that is missing.

@@ -361,13 +361,23 @@ impl KubernetesCluster {
     async fn get<T: serde::de::DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         let lock = || self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         let known = lock().clone();
-        let address = match known {
-            Some(address) => address,
-            None => self.registry_pod().await?.address,
+        let addresses = match known {
+            Some(address) => vec![address],
+            None => {
+                let pods = self.pods().await?.into_iter().filter(|pod| pod.is_registry);
+                pods.map(|pod| pod.address).collect()
+            }
         };
-        let answer = calls::get(&self.http, &format!("http://{address}:9090{path}")).await;
-        // One that does not answer may have moved.
-        *lock() = answer.is_ok().then_some(address);
+        // One that does not answer may have moved, or be a replica on a machine that is off.
+        *lock() = None;
+        let mut answer = Err(anyhow::anyhow!("the registry has no pod with an address"));
+        for address in addresses {
+            answer = calls::get(&self.http, &format!("http://{address}:9090{path}")).await;
+            if answer.is_ok() {
+                *lock() = Some(address);
+                break;
+            }
+        }
         answer
     }
 
@@ -605,7 +615,13 @@ impl Drop for KubernetesCluster {
         };
         ask(&["get", "nodes,pods,persistentvolumeclaims", "-o", "wide"]);
         ask(&["get", "events", "--sort-by=.lastTimestamp"]);
-        ask(&["logs", "--tail=60", "deployment/registry"]);
+        ask(&[
+            "logs",
+            "--tail=60",
+            "--prefix",
+            "--ignore-errors",
+            "--selector=app.kubernetes.io/component=registry",
+        ]);
         ask(&["logs", "--tail=60", "--selector=job-name"]);
         Self::show(&["down"]);
     }

@@ -9,7 +9,7 @@ use super::Notice;
 use crate::ids::NodeId;
 
 /// Time in which an upgraded node must vote, unless the operator names another one.
-const NODE_TIMEOUT_S: u64 = 60;
+pub const NODE_TIMEOUT_S: u64 = 60;
 
 fn one() -> usize {
     1

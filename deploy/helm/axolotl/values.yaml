@@ -94,6 +94,7 @@ registry:
     # A fixed address, which nodes and gateway then use instead of the cluster's DNS.
     clusterIP: ""
   # Creates a ClusterRole with which the registry reads the zone of each host, and spreads the gateways over zones.
+  # Without it, each host is a zone.
   readZones: false
   # A cloud role for the backup's bucket, such as {eks.amazonaws.com/role-arn: …}. They go on the service account `registry`, and
   # on an account `restore` for that Job.

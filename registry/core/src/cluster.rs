@@ -48,7 +48,7 @@ impl Cluster {
             .count();
         let mut cluster = Self {
             maintenance: Maintenance::restored(stored.maintenance.take()),
-            upgrades: Upgrades::restored(stored.upgrade.take()),
+            upgrades: Upgrades::restored(stored.upgrade.take(), stored.seen_releases.take()),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),
             retention: Retention::restored(

@@ -28,7 +28,11 @@ use crate::{
         incidents::monitor::Monitor,
         maintenance::{checks::ZoneCheck, requests, view as maintenance_view},
         scaling,
-        upgrades::{steps::Upgrader, types::UpgradeChange},
+        upgrades::{
+            setting::{self, Drift, ReleaseSetting},
+            steps::Upgrader,
+            types::UpgradeChange,
+        },
     },
     kernel::{
         discovery, frontier,
@@ -498,13 +502,24 @@ impl Core {
         })
     }
 
+    /// Takes the release in the settings, from a runtime whose deployment declares one.
+    pub fn release_declared(&mut self, at: Moment, declared: ReleaseSetting) -> Outcome<()> {
+        self.turn(at, |core, out| {
+            setting::follow(&mut core.upgrader(out), declared);
+        })
+    }
+
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
     pub fn begin(&mut self, at: Moment, action: Action) -> Outcome<Option<Command>> {
         self.turn(at, |core, out| match action {
             Action::Start(label) => {
                 let record = &core.cluster.kernel.fleet.managed().get(&label)?.record;
                 let release = core.cluster.upgrades.release_for(record);
-                core.instances(out).start(&label, release)
+                let mut command = core.instances(out).start(&label, release);
+                if let Some(Command::Spawn(spec)) = &mut command {
+                    spec.release = core.cluster.upgrades.for_runtime(spec.release.as_deref());
+                }
+                command
             }
             Action::Stop(label) => core
                 .cluster
@@ -629,6 +644,8 @@ impl Core {
                 .filter(|one| !maintenance_view::explains_disk(&core.cluster.kernel, one))
                 .map(Notice::from),
             );
+            let drift = Drift::of(&core.cluster).map(Warning::ReleaseDiffers);
+            warnings.extend(drift.as_ref().map(Notice::from));
             let copies = history::warnings::warnings(&core.cluster, at.now);
             warnings.extend(copies.iter().map(Notice::from));
             let backups = core

@@ -129,6 +129,8 @@ impl Operator<'_> {
         release: String,
     ) -> Result<PlanResponse, CallError> {
         let event = self.upgrader().begin(request, release)?;
+        // A value of the setting that still waits must not undo the operator's choice later.
+        self.cluster.upgrades.declared.settle(self.out);
         Ok(self.plan_response(&Occurrence::Upgrade(event)))
     }
 

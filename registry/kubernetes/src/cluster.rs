@@ -429,7 +429,7 @@ impl Cluster {
     ) -> ClusterError {
         let kube::Error::Api(status) = error else {
             return ClusterError::NoAnswer {
-                cause: error.to_string(),
+                cause: axolotl_common::error_chain(error),
             };
         };
         let name = name.to_owned();

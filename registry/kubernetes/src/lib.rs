@@ -43,6 +43,7 @@ use std::{
 };
 
 use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
+use axolotl_registry_core::features::upgrades::setting::ReleaseSetting;
 use axolotl_registry_core::{
     instance::{Capabilities, Change, Found, Instance, SpawnSpec},
     types::disks::ShortVolume,
@@ -318,7 +319,10 @@ impl Inner {
         // A volume may be tied to its machine, and a pod that avoids that would never start.
         if !is_placed(&claim) {
             let others: Vec<Pod> = self.pods().values().cloned().collect();
-            pod = avoiding(pod, &machines::unreachable(&others).await);
+            let reserved = self.hosts_named(spec.reserved.as_ref());
+            let mut avoided = machines::unreachable(&others).await;
+            avoided.extend(reserved.iter().map(String::as_str));
+            pod = avoiding(pod, &avoided);
             pod = objects::outside(pod, spec.reserved.as_ref());
         }
         self.write_token(node, owner).await?;
@@ -519,6 +523,10 @@ impl Runtime for KubernetesRuntime {
             listed.map_err(|error| Attempt::List.failed(error))
         }
         .boxed()
+    }
+
+    fn declared_release(&self) -> BoxFuture<'_, Option<ReleaseSetting>> {
+        self.inner.release_setting().map(Some).boxed()
     }
 
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {

@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::NodeId;
+use axolotl_registry_core::features::upgrades::setting::ReleaseSetting;
 use axolotl_registry_runtime::settings_digest;
 use k8s_openapi::{ByteString, api::core::v1::Pod};
 
 use super::{
     Inner, KubernetesOptions,
-    cluster::{ClusterError, Listed, PODS},
+    cluster::{CONFIG_MAPS, ClusterError, Listed, PODS},
     observe,
 };
+
+/// The ConfigMap in which the chart names the nodes' image to replicas, whose own settings lag during a rollout.
+const DECLARED_IMAGE: &str = "registry-node-image";
 
 /// Contents of the files that node settings name, by their key in the node's Secret.
 pub(super) type FileContents = BTreeMap<String, ByteString>;
@@ -50,6 +54,19 @@ impl KubernetesOptions {
 }
 
 impl Inner {
+    /// Returns the nodes' image. It does not count as current while the API server cannot confirm that.
+    pub(super) async fn release_setting(&self) -> ReleaseSetting {
+        let release = self.options.image.clone();
+        let is_current = match self.cluster.get(CONFIG_MAPS, DECLARED_IMAGE).await {
+            Ok(declared) => declared["data"]["image"] == release.as_str(),
+            Err(error) => error.is_missing(),
+        };
+        ReleaseSetting {
+            release,
+            is_current,
+        }
+    }
+
     /// Returns the running nodes whose pods were created with other settings.
     pub(super) async fn stale(&self) -> Result<Vec<NodeId>, ClusterError> {
         let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;

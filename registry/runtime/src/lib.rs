@@ -15,6 +15,7 @@ use std::{
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
+    features::upgrades::setting::ReleaseSetting,
     instance::{Capabilities, Change, Found, Instance, SpawnSpec},
     types::disks::ShortVolume,
 };
@@ -280,6 +281,11 @@ pub trait Runtime: Send + Sync {
     /// Returns the nodes whose data is here and would be used by [`Self::spawn`], running or not, whichever store created
     /// them. A Compose file's own volumes are not among them.
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>>;
+
+    /// Returns the release in the settings, if a change of it is to start an upgrade.
+    fn declared_release(&self) -> BoxFuture<'_, Option<ReleaseSetting>> {
+        ready(None).boxed()
+    }
 
     /// Returns the running nodes that were started with other settings than a node gets now.
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {

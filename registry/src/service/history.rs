@@ -15,7 +15,7 @@ impl Registry {
         &self,
     ) -> Result<(Vec<NodeId>, Option<String>), ServiceError> {
         self.with_core(|core, at| {
-            let release = core.cluster().upgrades.proven().map(str::to_owned);
+            let release = core.cluster().upgrades.proven();
             (core.wanted_readers(at.now), release)
         })
         .await

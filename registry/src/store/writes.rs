@@ -58,6 +58,7 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         Write::Token(token) => batch.put(Table::Tokens, token.id.to_string(), token),
         Write::RevokeToken(id) => batch.remove(Table::Tokens, id.to_string()),
         Write::Target(target) => batch.put_meta("target", target),
+        Write::SeenReleases(seen) => batch.put_meta("seen_releases", seen),
         Write::AcceptedLoss(loss) => batch.put_meta("accepted_loss", loss),
         Write::Observers(requested) => batch.put_meta("observers", requested),
         Write::Endorsements(all) => batch.put_meta("endorsements", all),

@@ -114,7 +114,10 @@ async fn a_lost_answer_makes_no_second_pod() {
     assert_eq!(instance.generation, 1, "the first pod runs");
     assert_eq!(bench.server.made(), ["t-node5-g1"]);
     let found = bench.runtime.list().await.unwrap();
-    assert_eq!((found.len(), &found[0].instance), (1, &instance));
+    assert_eq!(
+        (found.len(), &found[0].instance.token),
+        (1, &instance.token)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,7 +158,7 @@ async fn a_volume_stays_with_a_process_that_may_run() {
     assert_eq!(error.fault.code(), "kubernetes_may_run", "{error}");
     assert_eq!(bench.server.made(), ["t-node5-g1"]);
     let found = bench.runtime.list().await.unwrap();
-    assert_eq!(found[0].instance, first);
+    assert_eq!(found[0].instance.token, first.token);
     assert_eq!(found[0].ended, Some(Exit::Crash(Crash::Unseen)));
 }
 

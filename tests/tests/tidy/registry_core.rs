@@ -7,7 +7,7 @@ use super::{
 
 const ROOT: &str = "registry/core/src/";
 /// A module imports only from those before it. Features take the whole cluster, and the cluster holds their state.
-const LAYERS: [&[&str]; 17] = [
+const LAYERS: [&[&str]; 18] = [
     &["types"],
     &["kernel::settings", "kernel::claims", "kernel::endorsements"],
     &["kernel::nodes"],
@@ -20,6 +20,7 @@ const LAYERS: [&[&str]; 17] = [
     &["kernel::planner"],
     &["kernel::observe"],
     &["kernel::discovery"],
+    &["kernel::signatures"],
     &["kernel::handlers"],
     &["features", "cluster"],
     &["planning"],

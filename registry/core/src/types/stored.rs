@@ -26,7 +26,7 @@ use crate::{
         backups::types::NewestBackups,
         history::types::{AcceptedLoss, KeptData},
         maintenance::types::Reservation,
-        upgrades::types::Upgrade,
+        upgrades::types::{SeenReleases, Upgrade},
     },
     mutant,
 };
@@ -166,6 +166,8 @@ pub enum Write {
     Observers(usize),
     /// The blocks that are known to be lost.
     AcceptedLoss(AcceptedLoss),
+    /// The values that the release in the settings has had.
+    SeenReleases(SeenReleases),
     /// The newest verified backups.
     Backup(NewestBackups),
     /// The highest block that is known to be final.
@@ -274,6 +276,8 @@ pub struct Stored {
     pub observers: usize,
     /// The blocks that are known to be lost.
     pub accepted_loss: AcceptedLoss,
+    /// The values that the release in the settings has had.
+    pub seen_releases: Option<SeenReleases>,
     /// The newest verified backups.
     pub backup: Option<NewestBackups>,
     /// What the owners of the seats have signed about their nodes.
@@ -361,6 +365,7 @@ impl Stored {
                 self.tokens.remove(id);
             }
             Write::Target(target) => self.target = Some(*target),
+            Write::SeenReleases(seen) => self.seen_releases = Some(seen.clone()),
             Write::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
             Write::Observers(requested) => self.observers = *requested,
             Write::Endorsements(all) => self.endorsements = all.clone(),

@@ -139,6 +139,7 @@ fn writes() -> Vec<Write> {
         }),
         Write::Target(target),
         Write::Observers(2),
+        Write::SeenReleases(serde_json::from_str(r#"{"baseline":"a:1","settled":"a:2"}"#).unwrap()),
         Write::AcceptedLoss(
             axolotl_registry_core::features::history::types::AcceptedLoss {
                 blocks: axolotl_common::BlockRanges::of(Height(1), Height(9)),

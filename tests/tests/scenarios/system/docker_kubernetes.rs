@@ -1,6 +1,7 @@
 //! The chain on a real Kubernetes cluster of four machines: pods, machines and the registry are lost, and it goes on.
 
 mod helm;
+mod replicas;
 mod restore;
 
 use std::{
@@ -654,4 +655,11 @@ async fn a_chain_on_kubernetes_outlives_pods_and_machines() -> anyhow::Result<()
         play(round, &faults).await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_on_kubernetes_follow_the_chart_and_outlive_their_host() -> anyhow::Result<()> {
+    let cluster = KubernetesCluster::start(MACHINES).await?;
+    Box::pin(replicas::play(&cluster)).await?;
+    cluster.finish().await
 }

@@ -14,7 +14,7 @@ use super::readiness::Risk;
 use crate::{
     Now,
     cluster::Cluster,
-    features::scaling::spare_reports,
+    features::{scaling::spare_reports, upgrades::setting::Drift},
     kernel::{
         observe::{fences, refusals},
         recovery::Recovery,
@@ -163,6 +163,8 @@ pub enum Warning {
         /// The program's answer.
         fault: Notice,
     },
+    /// The nodes do not run the release in the settings.
+    ReleaseDiffers(Drift),
     /// The active replica is the only one.
     NoStandby,
     /// Running nodes were started with settings that have changed since.
@@ -243,6 +245,11 @@ impl Warning {
             info.of(&Self::AlertsUndelivered {
                 cause: "connection refused".to_owned(),
             }),
+            info.of(&Self::ReleaseDiffers(Drift {
+                release: "axolotl-node:0.7.0".to_owned(),
+                running: vec!["axolotl-node:0.6.0".to_owned()],
+                obstacle: None,
+            })),
             info.of(&Self::NoCharter),
             info.of(&Self::OwnerShare {
                 owner: "acme".parse().expect("a valid name"),
@@ -333,6 +340,7 @@ impl fmt::Display for Warning {
                 "the signer refuses a message of {bytes} bytes, so it may not sign the recovery of a lost quorum ({fault}). Run \
                  `axolotl params set short-signatures=on`; that ends rollback to 0.5"
             ),
+            Self::ReleaseDiffers(drift) => drift.fmt(f),
             Self::NoStandby => f.write_str(
                 "no standby replica is running, so nothing takes over if this registry fails; start another one with the same STORE_URL",
             ),

@@ -16,13 +16,14 @@
 //! after a time that the operator may set, and earlier when another validator fails meanwhile.
 
 pub(crate) mod rollout;
+pub mod setting;
 pub(crate) mod steps;
 pub(crate) mod turns;
 pub mod types;
 
 use axolotl_common::{NodeId, registry_api::UpgradePhase};
 
-use self::types::Upgrade;
+use self::{setting::Declared, types::SeenReleases, types::Upgrade};
 use crate::{
     Now,
     types::{effect::Output, instance::ManagedRecord, stored::Write},
@@ -34,14 +35,16 @@ pub struct Upgrades {
     upgrade: Option<Upgrade>,
     turn: Option<Clock>,
     began_in_halt: bool,
+    pub(crate) declared: Declared,
 }
 
 impl Upgrades {
-    pub(crate) fn restored(upgrade: Option<Upgrade>) -> Self {
+    pub(crate) fn restored(upgrade: Option<Upgrade>, seen: Option<SeenReleases>) -> Self {
         Self {
             upgrade,
             turn: None,
             began_in_halt: false,
+            declared: Declared::restored(seen),
         }
     }
 
@@ -51,8 +54,13 @@ impl Upgrades {
     }
 
     /// Returns the release of a node that is added now; `None`: the one of the settings.
-    pub fn proven(&self) -> Option<&str> {
-        self.last()?.proven()
+    pub fn proven(&self) -> Option<String> {
+        self.for_runtime(self.last().and_then(Upgrade::proven))
+    }
+
+    /// Returns what to ask the runtime for, so that it starts a node of this release.
+    pub(crate) fn for_runtime(&self, release: Option<&str>) -> Option<String> {
+        self.declared.for_runtime(release)
     }
 
     /// Whether the operator asked this process for the upgrade while the chain was halted.

@@ -2,6 +2,7 @@
 //! plan asks for.
 
 mod network;
+mod setting;
 
 use axolotl_common::{
     Height, NodeId,

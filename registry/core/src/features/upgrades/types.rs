@@ -11,6 +11,15 @@ use strum::{IntoStaticStr, VariantNames};
 
 use crate::types::{instance::Crash, plan::QuorumLack};
 
+/// The values that the declared release has had, as the store keeps them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenReleases {
+    /// The first one.
+    pub baseline: String,
+    /// The last one that has had its upgrade, or needed none.
+    pub settled: String,
+}
+
 /// Longest name of a release, bytes: the longest path of Linux.
 pub const MAX_RELEASE_LEN: usize = 4_096;
 /// Shortest and longest time, in seconds, in which an operator may want an upgraded node to vote. A process needs a few

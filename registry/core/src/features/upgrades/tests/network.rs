@@ -20,7 +20,7 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    features::upgrades::types::UpgradeChange,
+    features::upgrades::{setting::ReleaseSetting, types::UpgradeChange},
     inputs::Core,
     kernel::settings::Settings,
     types::{
@@ -185,7 +185,7 @@ impl Network {
     fn votes(&self, node: u64) -> bool {
         let process = self.processes.get(&node);
         process.is_some_and(|process| {
-            let works = matches!(process.release.as_deref(), None | Some("good"));
+            let works = matches!(process.release.as_deref(), None | Some("good" | "first"));
             works && process.is_registered && self.clock >= process.since + JOIN
         })
     }
@@ -220,6 +220,21 @@ impl Network {
         let release = release.to_owned();
         let answer = self.input(|core, at| core.upgrade(at, &request, release));
         answer.map(|answer| answer.code)
+    }
+
+    /// Passes the release in the registry's settings, as each listing of the runtime does.
+    pub(super) fn declare(&mut self, release: &str, is_current: bool) {
+        let release = release.to_owned();
+        let setting = ReleaseSetting {
+            release,
+            is_current,
+        };
+        self.input(|core, at| core.release_declared(at, setting));
+    }
+
+    /// Returns the release with which the runtime would start a new node.
+    pub(super) fn proven(&self) -> Option<String> {
+        self.core.cluster().upgrades.proven()
     }
 
     pub(super) fn change(&mut self, change: UpgradeChange) -> Result<String, CallError> {
