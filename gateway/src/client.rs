@@ -182,6 +182,8 @@ pub(crate) enum Probe {
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
+    /// For the registry, which no node may stand in for.
+    registry: reqwest::Client,
     node_token: Option<TokenFile>,
     /// Set from disk, or by the first node that answers.
     genesis: OnceLock<Hash>,
@@ -195,16 +197,18 @@ impl Client {
         node_token: Option<TokenFile>,
         genesis: Option<Hash>,
     ) -> reqwest::Result<Self> {
-        let http = http_client::trusting(trust)
-            .no_proxy()
-            .tcp_nodelay(true)
-            .timeout(ANSWER_TIMEOUT)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-            .build()?;
-
+        let client = |trust| {
+            http_client::trusting(trust)
+                .no_proxy()
+                .tcp_nodelay(true)
+                .timeout(ANSWER_TIMEOUT)
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
+                .build()
+        };
         Ok(Self {
-            http,
+            http: client(trust.clone())?,
+            registry: client(trust.for_registry())?,
             node_token,
             genesis: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
@@ -377,7 +381,7 @@ impl Client {
         let token = token_file.map(read_plain_token);
         let token = token.transpose()?;
         let request = |url: &str| {
-            let request = self.http.get(format!("{url}/status"));
+            let request = self.registry.get(format!("{url}/status"));
             let mut request = request
                 .header(PREFER_HEADER, MINIMAL)
                 .timeout(STATUS_TIMEOUT);

@@ -7,6 +7,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{options::OutputArgs, output};
 use axolotl_common::{Epoch, PublicKey};
+use axolotl_registry::ca::Derived;
 use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -14,7 +15,7 @@ use serde_json::json;
 pub use self::sign::SignArgs;
 use crate::approvals::{
     Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs, Reviewed,
-    new_key, read_restart, still_missing,
+    new_key, read_key, read_restart, still_missing,
 };
 
 /// Arguments of `axolotl authority`.
@@ -45,6 +46,10 @@ pub enum AuthorityCommand {
   axolotl registry adopt --genesis genesis.json --authority-key new.key --appointment appointment.json"
     )]
     Appoint(AppointArgs),
+    /// Print the CA that a registry with this authority key has, so that nodes can trust it before the key is appointed.
+    #[command(after_help = "Example:
+  axolotl authority ca --key new.key >next-ca.pem")]
+    Ca(CaArgs),
     /// Accept that blocks may be lost, so that the chain can continue after the loss of a quorum.
     AcceptLoss(AcceptLossArgs),
     /// Approve that new validators continue the chain from a snapshot. Each holder adds an approval to the record.
@@ -108,6 +113,16 @@ pub struct AppointArgs {
     records: RecordsArgs,
 }
 
+/// Arguments of `ca`.
+#[derive(Args, Clone, Debug)]
+pub struct CaArgs {
+    /// File with the authority key.
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
 /// Arguments of `approve-restart`.
 #[derive(Args, Clone, Debug)]
 pub struct ApproveRestartArgs {
@@ -145,11 +160,21 @@ pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitC
         }
         AuthorityCommand::Approve(args) => approve(&args, sources).await?,
         AuthorityCommand::Appoint(args) => appoint(&args).await?,
+        AuthorityCommand::Ca(args) => print_ca(&args)?,
         AuthorityCommand::AcceptLoss(args) => accept_loss(&args).await?,
         AuthorityCommand::ApproveRestart(args) => approve_restart(&args).await?,
         AuthorityCommand::Sign(args) => sign::sign(&args)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
+    let key = read_key(&args.key)?;
+    let ca = Derived::of(&key).ca.pem();
+    match args.output.json {
+        true => output::print_json(&json!({ "public_key": key.public(), "ca": ca })),
+        false => output::print(&ca),
+    }
 }
 
 // Decisions that a node passes on.

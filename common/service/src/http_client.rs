@@ -30,7 +30,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     dns,
-    tls::{CertificateFault, provider, read_pair},
+    tls::{CertificateFault, fields, provider, read_pair},
     user_file,
 };
 
@@ -40,6 +40,13 @@ pub const REGISTRY_NAME: &str = "registry.axolotl.internal";
 
 /// Returns the SHA-256 of a CA's public key, as `SubjectPublicKeyInfo` (RFC 5280, section 4.1), if it is known.
 type Pin = dyn Fn() -> Option<[u8; 32]> + Send + Sync;
+
+/// Subjects of the certificates that the playbooks issue. Those of one machine share their CA and host names, so nothing else
+/// tells them apart.
+const GATEWAY: &str = "Axolotl gateway";
+const NODE: &str = "Axolotl node";
+const REGISTRY: &str = "Axolotl registry";
+const ETCD: &str = "Axolotl etcd";
 
 /// Which servers a client believes.
 #[derive(Clone, Default)]
@@ -53,6 +60,10 @@ pub enum Trust {
     Registry(Arc<Pin>),
     /// Those that the function names at each handshake.
     Reloaded(Arc<dyn Fn() -> Trust + Send + Sync>),
+    /// Those that either of two accepts.
+    Either(Arc<[Trust; 2]>),
+    /// Those that the inner one accepts, unless their certificate has one of these subjects.
+    Except(&'static [&'static str], Arc<Trust>),
     /// All. For questions to a server at an address of this machine, which its certificate does not name.
     Everybody,
 }
@@ -64,6 +75,8 @@ impl fmt::Debug for Trust {
             Self::Authorities(_) => "Authorities(…)",
             Self::Registry(_) => "Registry(…)",
             Self::Reloaded(_) => "Reloaded(…)",
+            Self::Either(_) => "Either(…)",
+            Self::Except(..) => "Except(…)",
             Self::Everybody => "Everybody",
         })
     }
@@ -96,6 +109,18 @@ impl Trust {
         let mut roots = RootCertStore::clone(&system());
         roots.extend(own.roots.iter().cloned());
         Self::Authorities(Arc::new(roots))
+    }
+
+    /// Narrows the trust to a registry. Otherwise a gateway that took a stopped replica's port would be sent the admin token.
+    #[must_use]
+    pub fn for_registry(self) -> Self {
+        Self::Except(&[GATEWAY, NODE, ETCD], Arc::new(self))
+    }
+
+    /// Narrows the trust to etcd. Otherwise a gateway that took a stopped member's port could serve a forged store.
+    #[must_use]
+    pub fn for_etcd(self) -> Self {
+        Self::Except(&[GATEWAY, NODE, REGISTRY], Arc::new(self))
     }
 
     /// Returns trust in what a file names: CA certificates (PEM), or, where there are none, the CA whose hash `hash_in` finds in
@@ -227,6 +252,9 @@ impl ServerCertVerifier for Trust {
             others: intermediates,
             now,
         };
+        let ask = |trust: &Self| {
+            trust.verify_server_cert(end_entity, intermediates, server_name, &[], now)
+        };
         match self {
             Self::System => shown.verify_either(system(), server_name),
             Self::Authorities(roots) => shown.verify_either(Arc::clone(roots), server_name),
@@ -237,8 +265,14 @@ impl ServerCertVerifier for Trust {
                 },
                 None => shown.verify_either(system(), server_name),
             },
-            Self::Reloaded(current) => {
-                current().verify_server_cert(end_entity, intermediates, server_name, &[], now)
+            Self::Reloaded(current) => ask(&current()),
+            Self::Either(both) => ask(&both[0]).or_else(|error| ask(&both[1]).map_err(|_| error)),
+            Self::Except(subjects, inner) => {
+                let (verified, subject) = (ask(inner)?, fields::plain_subject(end_entity));
+                match subjects.iter().any(|one| subject == Some(one.as_bytes())) {
+                    true => Err(CertificateError::ApplicationVerificationFailure.into()),
+                    false => Ok(verified),
+                }
             }
             Self::Everybody => Ok(ServerCertVerified::assertion()),
         }
@@ -382,6 +416,11 @@ pub enum ServerFault {
     /// Its certificate is for other names.
     #[error("its certificate is for another name; call it by a name that the certificate has")]
     OtherName,
+    /// Its certificate was issued to another service.
+    #[error(
+        "its certificate belongs to another service of the site; check the port, and what listens on it there"
+    )]
+    OtherService,
     /// Its certificate has expired.
     #[error("its certificate has expired; renew it there, or correct the clock of this machine")]
     Expired,
@@ -431,6 +470,7 @@ impl ServerFault {
                 CertificateError::NotValidForName
                 | CertificateError::NotValidForNameContext { .. } => Self::OtherName,
                 CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::OtherCa,
+                CertificateError::ApplicationVerificationFailure => Self::OtherService,
                 _ => return None,
             },
             rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => Self::Plain,

@@ -6,6 +6,7 @@
 //! A client that speaks plain HTTP gets an answer that says so. One that speaks an old TLS gets an alert, and is logged.
 
 mod expiry;
+pub(crate) mod fields;
 #[cfg(test)]
 pub(crate) mod tests;
 

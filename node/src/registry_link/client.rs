@@ -40,6 +40,9 @@ const READER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Largest answer that is read, bytes: a genesis document with many accounts.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 
+/// File beside the join token with the CA that the registry will have after a change of its authority key.
+const NEXT_CA_FILE: &str = "next-ca.pem";
+
 /// Why a call to the registry failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
@@ -198,6 +201,19 @@ fn token_in(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
     Ok(Some(Token::from_file_content(&line)?))
 }
 
+/// Returns trust in the CA that a join token names, and in any that is announced beside it.
+fn trust_in(token_file: &Path) -> Option<Trust> {
+    let ca = token_in(Some(token_file)).ok()??.ca()?;
+    let current = Trust::Registry(Arc::new(move || Some(ca)));
+    let next = token_file.with_file_name(NEXT_CA_FILE);
+    match next.exists().then(|| Trust::from_file(&next, |_| None)) {
+        Some(Ok(next)) => return Some(Trust::Either(Arc::new([current, next.for_registry()]))),
+        Some(Err(fault)) => tracing::warn!("the registry's next CA is not trusted: {fault}"),
+        None => {}
+    }
+    Some(current)
+}
+
 impl RegistryClient {
     /// A client of the registry at `urls`, a value of `REGISTRY_URL`. The token is read from its
     /// file at each registration, and at each handshake for the CA that it names: it may be written after the node has started.
@@ -211,10 +227,7 @@ impl RegistryClient {
     ) -> Result<Self, ClientError> {
         let urls = urls.parse()?;
         let file = join_token_file.clone();
-        let trust = Trust::System.reloaded_by(move || {
-            let ca = token_in(file.as_deref()).ok()??.ca()?;
-            Some(Trust::Registry(Arc::new(move || Some(ca))))
-        });
+        let trust = Trust::System.reloaded_by(move || trust_in(file.as_deref()?));
         let http = trusting(trust)
             .connect_timeout(CALL_TIMEOUT)
             .no_proxy()

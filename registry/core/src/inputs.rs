@@ -644,7 +644,7 @@ impl Core {
                 .filter(|one| !maintenance_view::explains_disk(&core.cluster.kernel, one))
                 .map(Notice::from),
             );
-            let drift = Drift::of(&core.cluster).map(Warning::ReleaseDiffers);
+            let drift = Drift::of(&core.cluster).map(warnings::Warning::ReleaseDiffers);
             warnings.extend(drift.as_ref().map(Notice::from));
             let copies = history::warnings::warnings(&core.cluster, at.now);
             warnings.extend(copies.iter().map(Notice::from));

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     Appointment, Epoch, PublicKey, crypto::random_bytes, genesis::GenesisError, tokens::TokenId,
 };
-use axolotl_registry_core::stored::Stored;
+use axolotl_registry_core::{kernel::failover::Witness, stored::Stored};
 
 use super::{
     APPOINTMENT, LEASE, Store, StoreError,
@@ -70,11 +70,36 @@ pub struct Installed {
 }
 
 /// Makes the appointed key the store's authority. Returns `false` if it already is.
+///
+/// The caller writes in place of a stopped replica, whose `witness` has just observed the store. Like the first write of a term, this
+/// one makes other witnesses trust the lease, so the lease stays only if that witness vouches for it.
 pub fn rotate(
     store: &mut Store,
     new: &Appointment,
     installed: &Installed,
+    witness: &Witness,
 ) -> Result<bool, RotationError> {
+    let Some(mut batch) = prepare(store, new, installed)? else {
+        return Ok(false);
+    };
+    if !witness.trusts_lease() {
+        batch.remove(Table::Meta, LEASE);
+    }
+    store.commit(batch)?;
+    Ok(true)
+}
+
+/// Returns whether [`rotate`] has nothing left to do. It only reads.
+pub fn is_done(store: &Store, new: &Appointment, installed: &Installed) -> bool {
+    matches!(prepare(store, new, installed), Ok(None))
+}
+
+/// Checks an appointment, and returns the changes that put it into force; `None` if it already is.
+fn prepare(
+    store: &Store,
+    new: &Appointment,
+    installed: &Installed,
+) -> Result<Option<Batch>, RotationError> {
     store.check_usable()?;
     let stored = store.load()?;
     let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
@@ -119,7 +144,7 @@ pub fn rotate(
         return Err(RotationError::ForeignKey(key));
     }
     if stored.authority == Some(new.key) && new.generation == generation {
-        return Ok(false);
+        return Ok(None);
     }
     if new.generation <= generation {
         return Err(RotationError::NotNewer(generation));
@@ -128,8 +153,7 @@ pub fn rotate(
         return Err(RotationError::UsedKey(new.key));
     }
     check_at_rest(&stored)?;
-    store.commit(changes(&stored, new, &used))?;
-    Ok(true)
+    Ok(Some(changes(&stored, new, &used)))
 }
 
 fn check_at_rest(stored: &Stored) -> Result<(), RotationError> {
@@ -156,8 +180,6 @@ fn changes(stored: &Stored, new: &Appointment, retired: &BTreeSet<PublicKey>) ->
     {
         batch.remove(Table::Tokens, unused.id.to_string());
     }
-    // This write makes witnesses trust the lease. Without one, no recovery starts before a quorum has met the new authority.
-    batch.remove(Table::Meta, LEASE);
     batch
 }
 

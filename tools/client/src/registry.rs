@@ -74,7 +74,9 @@ impl RegistryClient {
         token: Option<ClientToken>,
     ) -> anyhow::Result<Self> {
         Ok(Self {
-            http: http_client::trusting(trust).no_proxy().build()?,
+            http: http_client::trusting(trust.for_registry())
+                .no_proxy()
+                .build()?,
             urls,
             token,
             socket: None,

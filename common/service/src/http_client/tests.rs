@@ -84,6 +84,46 @@ async fn a_registry_is_believed_by_the_hash_of_its_authority_whatever_its_addres
 }
 
 #[tokio::test]
+async fn no_service_of_a_site_passes_for_its_registry_or_etcd() {
+    let mut authority = Authority::new();
+    let trusts = [
+        in_file(&authority).for_registry(),
+        in_file(&authority).for_etcd(),
+    ];
+    for (subject, passes) in [
+        ("Axolotl gateway", [false, false]),
+        ("Axolotl node", [false, false]),
+        ("Axolotl registry", [true, false]),
+        ("Axolotl etcd", [false, true]),
+        ("an operator's own", [true, true]),
+    ] {
+        authority.issues_to = subject;
+        let server = Running::start(&authority, "127.0.0.1", FAR);
+        for (trust, passes) in trusts.iter().zip(passes) {
+            let fault = call(trust, "127.0.0.1", server.address).await.err();
+            let expected = (!passes).then_some(ServerFault::OtherService);
+            assert_eq!(fault, expected, "{subject}");
+        }
+    }
+    let stranger = Running::start(&Authority::new(), "127.0.0.1", FAR);
+    let refused = call(&trusts[0], "127.0.0.1", stranger.address).await;
+    assert_eq!(refused, Err(ServerFault::OtherCa));
+}
+
+#[tokio::test]
+async fn either_of_two_authorities_is_trusted_and_no_third() {
+    let authorities = [(); 3].map(|()| Authority::new());
+    let trust = Trust::Either(Arc::new([0, 1].map(|one| in_file(&authorities[one]))));
+    for (authority, fault) in authorities
+        .iter()
+        .zip([None, None, Some(ServerFault::OtherCa)])
+    {
+        let server = Running::start(authority, REGISTRY_NAME, FAR);
+        assert_eq!(call(&trust, "127.0.0.1", server.address).await.err(), fault);
+    }
+}
+
+#[tokio::test]
 async fn a_server_without_tls_is_recognised() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let address = listener.local_addr().unwrap();

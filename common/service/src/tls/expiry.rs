@@ -7,11 +7,13 @@ use std::{
 
 use axolotl_metrics::Catalog;
 use der::{
-    Decode, Tag, Tagged,
+    Tag, Tagged,
     asn1::{AnyRef, GeneralizedTime, UtcTime},
 };
 use prometheus_client::metrics::gauge::Gauge;
 use rustls::sign::CertifiedKey;
+
+use super::fields;
 
 /// A certificate is due for renewal this long before it expires, or a third of its lifetime if that is less.
 const NOTICE_S: u64 = 30 * 86_400;
@@ -54,13 +56,9 @@ fn renewal(start: u64, end: u64) -> u64 {
     end - NOTICE_S.min(end.saturating_sub(start) / 3)
 }
 
-/// Reads `notBefore` and `notAfter` (RFC 5280, section 4.1).
+/// Returns the start and end of the validity, seconds since 1970.
 fn validity_of(certified: &CertifiedKey) -> Option<(u64, u64)> {
-    let certificate = Vec::<AnyRef<'_>>::from_der(certified.cert.first()?).ok()?;
-    let fields: Vec<AnyRef<'_>> = certificate.first()?.decode_as().ok()?;
-    // The third sequence, after the algorithm and the issuer. The version before them is optional.
-    let mut sequences = fields.iter().filter(|field| field.tag() == Tag::Sequence);
-    let [start, end]: [AnyRef<'_>; 2] = sequences.nth(2)?.decode_as().ok()?;
+    let [start, end] = fields::validity(certified.cert.first()?)?;
     // A start before 1970 does not decode.
     Some((seconds_of(start).unwrap_or(0), seconds_of(end)?))
 }

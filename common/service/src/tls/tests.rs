@@ -1,7 +1,9 @@
 //! Certificates that are renewed, and clients that do not fit, over real connections.
 
 use axum::{Router, routing::get};
-use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd,
+};
 use rustls::{CertificateError, ClientConfig, RootCertStore, pki_types::ServerName};
 use tempfile::TempDir;
 use tokio::{
@@ -27,6 +29,8 @@ const REQUEST: &str = "GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 pub(crate) struct Authority {
     pub(crate) certificate: Certificate,
     pub(crate) key: KeyPair,
+    /// The subject of the certificates that it issues.
+    pub(crate) issues_to: &'static str,
 }
 
 impl Authority {
@@ -35,7 +39,11 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = params.self_signed(&key).unwrap();
-        Self { certificate, key }
+        Self {
+            certificate,
+            key,
+            issues_to: "a server",
+        }
     }
 
     /// Writes a certificate for a name that is valid until the end of a year, with that of this authority, and its key.
@@ -43,6 +51,9 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.not_after = date_time_ymd(last_year, 12, 31);
+        params
+            .distinguished_name
+            .push(DnType::CommonName, self.issues_to);
         let issued = params
             .signed_by(&key, &self.certificate, &self.key)
             .unwrap();

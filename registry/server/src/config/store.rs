@@ -95,7 +95,7 @@ impl StoreArgs {
             .map_err(|fault| faults.add(format!("STORE_CERT_FILE, STORE_KEY_FILE: {fault}")));
         Some(EtcdSettings {
             address: address?,
-            trust: trust.ok()?,
+            trust: trust.ok()?.for_etcd(),
             identity: identity.ok()?,
         })
     }

@@ -6,6 +6,7 @@ use axolotl_common::{
     recovery::StartId,
 };
 use axolotl_registry_core::{
+    kernel::failover::StorePosition,
     stored::{StoredEpoch, StoredGenesis, Write},
     types::{
         ledger::{Intent, Ledger, Provenance},
@@ -77,6 +78,15 @@ fn formed() -> (TempDir, Store) {
     (dir, store)
 }
 
+/// Rotates without a witness that could vouch for the lease.
+fn rotate(
+    store: &mut Store,
+    new: &Appointment,
+    installed: &Installed,
+) -> Result<bool, RotationError> {
+    super::rotate(store, new, installed, &Witness::default())
+}
+
 fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> RotationError {
     let writes = store.writes();
     let error = rotate(store, new, installed).unwrap_err();
@@ -113,6 +123,29 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
         store.copy().unwrap().appointment().unwrap(),
         Some(Box::new(new))
     );
+}
+
+#[test]
+fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
+    // A replica watches two writes, and is stopped. A minute later, the command finds the store at `last_write`.
+    for (last_write, stays) in [(2, true), (9, false)] {
+        let mut witness = Witness::default();
+        for (last_write, at_ms) in [(1, 0), (2, 5_000), (last_write, 65_000)] {
+            let position = StorePosition {
+                cluster: 1,
+                created_ms: 0,
+                last_write,
+                has_chain: true,
+            };
+            witness.observe(position, at_ms..at_ms).unwrap();
+        }
+        let ((_dir, mut store), none, new) = (formed(), Installed::default(), appointment(11, 1));
+        let lease = store.lease().unwrap();
+        assert!(lease.is_some() && !is_done(&store, &new, &none));
+        assert!(super::rotate(&mut store, &new, &none, &witness).unwrap());
+        assert!(is_done(&store, &new, &none));
+        assert_eq!(store.lease().unwrap(), lease.filter(|_| stays));
+    }
 }
 
 #[test]

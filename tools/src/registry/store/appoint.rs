@@ -17,10 +17,10 @@ use axolotl_registry::{
     signing::AuthorityKey,
     store::{
         self, Store,
-        rotation::{Installed, rotate},
+        rotation::{Installed, is_done, rotate},
+        shared::SharedTables,
     },
 };
-use axolotl_registry_core::kernel::failover::Witness;
 use axolotl_registry_server::adopt::{appointment_path, read_appointment};
 use axolotl_service::password;
 use clap::Args;
@@ -91,7 +91,7 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     let has_old_key = installed.key.is_some_and(|old| old != appointment.key);
     let is_changed = change_store(
         &args.registry,
-        witness.get(),
+        witness.clone(),
         appointment.clone(),
         installed,
     )
@@ -122,11 +122,11 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
 /// Rotates the store in etcd or in the data directory. Returns whether it has changed.
 async fn change_store(
     args: &StoreCommandArgs,
-    mut seen: Witness,
+    witness: WitnessFile,
     appointment: Appointment,
     installed: Installed,
 ) -> anyhow::Result<bool> {
-    let data_dir = &args.secrets.token.data_dir;
+    let (data_dir, mut seen) = (&args.secrets.token.data_dir, witness.get());
     let directory = store::directory(data_dir);
     let local = directory
         .is_dir()
@@ -139,7 +139,7 @@ async fn change_store(
                 data_dir.display()
             );
         };
-        return Ok(rotate(&mut local, &appointment, &installed)?);
+        return Ok(rotate(&mut local, &appointment, &installed, &seen)?);
     }
     if let Some(local) = local {
         ensure!(
@@ -148,16 +148,25 @@ async fn change_store(
             data_dir.display()
         );
     }
+    let etcd = args.etcd()?;
+    // A replica that missed the change catches up while the others run.
+    let (tables, asked_ms) = (SharedTables::load(&etcd).await?, wall_ms());
+    let mut probe = seen;
+    probe
+        .observe(tables.position(), asked_ms..asked_ms)
+        .map_err(WitnessError::from)?;
+    if is_done(&Store::shared(tables), &appointment, &installed) {
+        return Ok(false);
+    }
     // The write supersedes nothing, or it would make replicas accept a restored snapshot of etcd.
-    as_leader(&args.etcd()?, move |tables| {
-        let now = wall_ms();
-        seen.observe(tables.position(), now..now)
+    as_leader(&etcd, move |tables| {
+        let (position, now) = (tables.position(), wall_ms());
+        seen.observe(position, now..now)
             .map_err(WitnessError::from)?;
-        Ok(rotate(
-            &mut Store::shared(tables),
-            &appointment,
-            &installed,
-        )?)
+        let is_changed = rotate(&mut Store::shared(tables), &appointment, &installed, &seen)?;
+        // Otherwise a replica that starts late would have missed two writes, and delete the lease.
+        witness.observe(position, now)?;
+        Ok(is_changed)
     })
     .await
 }
