@@ -1,4 +1,5 @@
 # Replaces the site's secrets under load. The old CA and tokens stay valid until a second run, with -e end_old_secrets=true.
+# With -e keep_authority_key=true, the authority key stays.
 - name: Check the invocation
   ansible.builtin.import_playbook: plays/guard.yml
 

@@ -201,6 +201,8 @@ install_tools() {
     have debootstrap || missing+=(debootstrap)
     have systemd-nspawn || missing+=(systemd-container)
     have ssh || missing+=(openssh-client)
+    have haproxy || missing+=(haproxy)
+    have nft || missing+=(nftables)
     have dpkg-scanpackages || missing+=(dpkg-dev)
     have prometheus || missing+=(prometheus)
     have prometheus-alertmanager || missing+=(prometheus-alertmanager)
@@ -213,7 +215,7 @@ install_tools() {
     # The tests start these themselves. As services they would take the port of a registry, 9090.
     local package
     for package in "${missing[@]}"; do
-        [[ $package == prometheus* && -d /run/systemd/system ]] || continue
+        [[ $package =~ ^(prometheus|haproxy) && -d /run/systemd/system ]] || continue
         systemctl disable --now "$package" || true
     done
 }

@@ -17,6 +17,8 @@ Usage: ./tests/machines/machines.sh COMMAND
   up [COUNT]           make the bed and boot machines 1 to COUNT (default: 3)
   boot K...            boot bare machines, 1 to 9; machine K is mK at 10.0.0.K
   destroy K...         cut their links and their power, and delete their disks
+  off K                cut a machine's link and power; its disk stays
+  on K                 switch it on again
   run K COMMAND...     run a program as root on a machine
   operator COMMAND...  run a program at 10.0.0.254, with this computer's files, Ansible, and the SSH key of the machines
   directory            print the bed's directory: it has ssh_config and the network namespace `net`, and goes with the bed
@@ -227,6 +229,19 @@ dismantle() { # K...
     done
 }
 
+# In the bed.
+switch_off() { # K
+    ip link set "port$1" down
+    wait_for "machine $1 to end" remove_cgroup "m$1"
+    rm -rf -- "/run/systemd/nspawn/unix-export/m$1"
+}
+
+# In the bed.
+switch_on() { # K
+    ip link set "port$1" up
+    detach power "$1"
+}
+
 down() {
     wait_for "its processes to end" remove_cgroup ''
     rm -rf -- "${bed:?}"
@@ -248,6 +263,11 @@ fetch)
 up) up "${2:-3}" ;;
 boot) boot "${@:2}" ;;
 destroy) in_bed "$self" internal dismantle "${@:2}" ;;
+off) in_bed "$self" internal switch_off "${2:?which machine?}" ;;
+on)
+    in_bed "$self" internal switch_on "${2:?which machine?}"
+    wait_for "machine $2 to boot" has_booted "$2"
+    ;;
 run) run "${2:?which machine?}" "${3:?which command?}" "${@:4}" ;;
 operator) operator "${2:?which command?}" "${@:3}" ;;
 directory) say "$bed" ;;

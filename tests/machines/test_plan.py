@@ -307,6 +307,19 @@ class Secrets(PlanCase):
         self.refuses(found, "m3: its secrets were rotated after")
         self.assertEqual(found["refreshable"], [])
 
+    def test_a_run_that_refuses_its_limit_applies_no_token(self):
+        self.assertEqual(plan([replica(1)], is_limited=True)["refreshable"], [])
+        self.assertEqual(plan([replica(1)], is_limited=True, action="reboot")["refreshable"], ["m1"])
+
+    def test_the_newest_digests_count_and_their_machine_replaces_a_lost_directory(self):
+        def having(revision, **record):
+            return RECORD | {"digests": {"revision": revision}} | record
+
+        machines = [replica(1, record=having(2)), replica(2, record=having(3)), worker(4, record=having(9, genesis_hash="0xbb"))]
+        self.assertEqual(plan(machines, record=having(1))["record"], having(3))
+        self.assertEqual(plan(machines, record=having(4))["record"], having(4))
+        self.assertEqual(plan(machines[:2], **NO_DIRECTORY)["keeper"], "m2")
+
     def test_tokens_are_applied_without_a_quorum(self):
         self.assertEqual(plan([replica(1, cluster=None), bare(2)])["refreshable"], ["m1"])
 

@@ -1,8 +1,11 @@
 """The site directory, a rotation's stages, waits, and the writing of files. It needs Ansible's Python and root, but no machine."""
 
 import json
+import os
 import re
 import runpy
+import shutil
+import signal
 import subprocess
 import sys
 import unittest
@@ -14,11 +17,12 @@ from unittest.mock import patch
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "deploy/ansible/roles/axolotl/lib"))
 
-from axolotl_site import certificates, offline, rotation, tokens
+from axolotl_site import SiteError, certificates, digests, offline, rotation, tokens
 from axolotl_site.directory import Directory
 from axolotl_site.layout import Layout
 
 ROLE = Path(sys.path[-1]).parent
+digests.COST = 2
 URL = "s3://bucket/chain?region=eu"
 NAMED = "# clients\nshop 1111111111111111 eth_call  # until May\nbank 2222222222222222 *\n"
 
@@ -75,6 +79,15 @@ class SiteCase(unittest.TestCase):
         site.complete({}, lambda _: "", is_restore=False)
         return site
 
+    def deployed_site(self):
+        site = self.new_site()
+        site.save("rpc_token", NAMED)
+        site.save_record({"cluster_id": "c1"})
+        return site
+
+    def copy_of(self, site):
+        return Directory(shutil.copytree(site.path, self.enterContext(TemporaryDirectory()), dirs_exist_ok=True))
+
 
 class Rotation(SiteCase):
     def test_machines_in_adjacent_stages_accept_each_other_and_nothing_old_remains(self):
@@ -100,6 +113,7 @@ class Rotation(SiteCase):
                 list(rotate(Failing(site.path, writes)))
                 break
             except Interrupted:
+                site.require_current({})
                 list(rotate(site))
             oldest, newest = site.record["archives"][0], site.archive
             self.assertEqual((oldest["url"], site.text(oldest["password_file"])), (URL, password))
@@ -131,6 +145,88 @@ class Rotation(SiteCase):
         (site.path / "site.json").unlink()
         list(rotate(site))
         self.assertEqual((len(before), before), (2, {path: path.read_text() for path in before}))
+
+
+class Copies(SiteCase):
+    def assert_outdated(self, site, newer, names):
+        """It must not matter whether the machines tell, or a site.json from Git."""
+        self.assertRaisesRegex(SiteError, f"has replaced {names}\\.", site.require_current, newer.record)
+        pulled = self.copy_of(site)
+        shutil.copy(newer.path / "site.json", pulled.path)
+        self.assertRaisesRegex(SiteError, f"has replaced {names}\\.", pulled.require_current, {})
+
+    def test_an_edit_is_accepted_only_on_top_of_the_recorded_version(self):
+        first = self.deployed_site()
+        second, on_machines = self.copy_of(first), first.record
+        second.save("rpc_token", re.sub("bank.*", "", NAMED))
+        second.require_current(on_machines)
+        second.record_secrets(on_machines)
+        self.assert_outdated(first, second, "rpc_token")
+        first.save("rpc_token", f"{NAMED}new 3333333333333333 *")
+        self.assert_outdated(first, second, "rpc_token")
+        (first.path / "rpc_token").write_bytes(second.text("rpc_token").replace("\n", "\r\n").encode("utf-16"))
+        first.require_current(second.record)
+        first.record_secrets(second.record)
+        self.assertEqual(first.record, second.record)
+
+    def test_a_copy_from_before_a_rotation_is_refused_in_each_of_its_stages(self):
+        site = self.deployed_site()
+        old = self.copy_of(site)
+        for stage in rotate(site):
+            is_early = stage in ("archive", "authority", "trust")
+            self.assert_outdated(old, site, "backup.pass" if is_early else f"{', '.join(tokens.FILES)}, site-ca.pem, backup.pass")
+            self.copy_of(site).require_current(site.record)
+
+    def test_a_lost_directory_is_fetched_and_the_record_tells_no_secret(self):
+        site, fetched = self.deployed_site(), Directory(self.enterContext(TemporaryDirectory()))
+        fetched.require_current(site.record)
+        fetched.complete(site.record, lambda name: site.text(name) if name != "site-ca.key" else "", is_restore=False)
+        self.assertEqual(fetched.record, site.record)
+        same = [one.record["digests"]["files"]["rpc_token"].split(":")[-1] for one in (site, self.deployed_site())]
+        self.assertNotEqual(*same)
+
+    def test_nodes_and_gateways_trust_the_next_registry_ca_until_it_is_the_current_one(self):
+        site, (old, new) = self.deployed_site(), (certificates.Ca.generate().pem for _ in range(2))
+        site.meet_registry(old, "old token")
+        next(stage for stage in rotate(site) if stage == "authority")
+        site.save_document("rotation.json", {**site.rotation, "registry_ca": new})
+        files = machine_files(site)
+        self.assertTrue(files["node/next-ca.pem"] == new and files["gateway/ca.pem"].endswith(old + new))
+        site.meet_registry(new, "new token")
+        files = machine_files(site)
+        self.assertTrue("node/next-ca.pem" not in files and old not in files["gateway/ca.pem"])
+
+
+class Locks(unittest.TestCase):
+    def setUp(self):
+        self.path = Path(self.enterContext(TemporaryDirectory()), "lock")
+
+    def take(self, holder, seconds=60):
+        return runpy.run_path(str(ROLE / "library/axolotl_lease.py"))["take"](self.path, holder, os.getuid(), seconds)
+
+    def start_run(self):
+        """Returns the processes of a playbook that holds the lock, and of its keeper."""
+        self.assertEqual(self.take("it's first"), "")
+        playbook = subprocess.Popen(["sleep", "60"])
+        line = [sys.executable, "-I", ROLE / "lib/axolotl_site/hold_lock.py", str(playbook.pid), self.path, "it's first", "1", "sh", "-c"]
+        return playbook, self.enterContext(subprocess.Popen(line))
+
+    def test_a_live_run_excludes_another_and_a_killed_one_frees_the_lock(self):
+        playbook, keeper = self.start_run()
+        refusal = self.take("second")
+        playbook.kill()
+        playbook.wait()
+        keeper.wait(timeout=30)
+        self.assertEqual((refusal, self.path.read_text()), ("it's first", ""))
+
+    def test_the_lock_of_a_dead_computer_expires(self):
+        self.take("first")
+        self.assertEqual((self.take("second", seconds=0.5), self.path.read_text()), ("", "second\n"))
+
+    def test_a_run_that_has_lost_its_lock_is_interrupted(self):
+        playbook, _ = self.start_run()
+        self.path.write_text("second\n")
+        self.assertEqual((playbook.wait(timeout=30), self.path.read_text()), (-signal.SIGTERM, "second\n"))
 
 
 class Files(SiteCase):

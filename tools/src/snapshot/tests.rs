@@ -232,6 +232,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     let sign = |accept_data_loss| {
         restart(RestartCommand::Sign(Box::new(SignArgs {
             endorsements: Vec::new(),
+            old_node: Vec::new(),
             file: place.path("restart.json"),
             data_dir: place.path("new"),
             password: KeyPasswordArgs::default(),

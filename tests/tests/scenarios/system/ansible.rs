@@ -18,6 +18,9 @@
 //! | `reboot`, `upgrade` | `reboot.yml` and `upgrade.yml`, without a quorum recovery or an alert |
 //! | `settings` | a changed setting and renewed certificates, likewise; a lost SSH connection |
 //! | `revoke` | tokens are added and revoked while a machine is unreachable |
+//! | `snippets` | the manual's load balancer, firewall, and alert for a silent site |
+//! | `impostors` | a gateway's certificate passes neither for the registry's nor for etcd's |
+//! | `team` | two operators alternate through a revocation and a rotation, in whose appointment a machine loses power |
 //! | `rebuild` | each machine in turn destroyed, and rebuilt by `site.yml` |
 //! | `replace` | a fourth machine; `remove.yml` for a live machine and a dead one |
 //! | `rotate` | after `remove.yml` and both runs of `rotate.yml`, a copy of the removed disk opens nothing |
@@ -28,10 +31,13 @@ mod bed;
 mod by_hand;
 mod client;
 mod deployment;
+mod impostors;
 mod operations;
 mod rotation;
 mod secrets;
 mod site;
+mod snippets;
+mod team;
 
 use std::{
     env,

@@ -15,6 +15,8 @@ use super::{
     store_in_etcd::{refused, registry},
 };
 
+const APPOINT: &str = "store appoint --authority-key new.key --appointment new.json";
+
 struct Site {
     /// The replica whose home also holds the nodes and the gateway.
     first: Cluster,
@@ -135,12 +137,17 @@ impl Site {
         .await
     }
 
-    /// Changes the key on both replicas, and starts them again.
-    async fn rotate(&mut self) -> anyhow::Result<()> {
-        let (key, none) = (new_key(&self.first, "new.key").await?, Vec::new());
+    /// Gives both replicas a new key and its appointment. Returns the public key.
+    async fn nominate(&self) -> anyhow::Result<String> {
+        let key = new_key(&self.first, "new.key").await?;
         self.run(&format!("authority appoint {key} --generation 1 --genesis node1/genesis.json --key offline.key --file new.json")).await?;
         self.share(&["new.key", "new.json"])?;
-        let appoint = "store appoint --authority-key new.key --appointment new.json";
+        Ok(key)
+    }
+
+    /// Changes the key on both replicas, and starts them again.
+    async fn rotate(&mut self) -> anyhow::Result<()> {
+        let (key, none, appoint) = (self.nominate().await?, Vec::new(), APPOINT);
         self.second.kill_registry().await?;
         refused(&self.second, appoint, &none, "stop all replicas").await?;
         self.first.kill_registry().await?;
@@ -239,6 +246,45 @@ async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> any
         verdict["finality"]["epoch"].as_u64() > Some(epoch.0),
         "{verdict}"
     );
+    site.second.kill_registry().await?;
+    site.second.finish().await?;
+    site.first.finish().await
+}
+
+/// The nodes keep their old join tokens throughout, as when the operator's run ends with the lost machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_that_is_lost_during_the_appointment_is_recovered() -> anyhow::Result<()> {
+    let etcd = EtcdCluster::start()?;
+    let mut site = Site::start(&etcd).await?;
+    site.add("node5").await?;
+    site.add("node6").await?;
+    site.first.wait_healthy(6, START).await?;
+    let survivors = [site.first.rpc("node3")?, site.first.rpc("node4")?];
+    let load = Load::start(&survivors, 1).await?;
+    let key = site.nominate().await?;
+    let ca = site.run("authority ca --key new.key").await?;
+    fs::write(site.first.home().join("next-ca.pem"), ca)?;
+
+    site.second.kill_registry().await?;
+    site.first.kill_registry().await?;
+    site.first.kill("node1").await?;
+    site.first.kill("node2").await?;
+    site.operate(APPOINT).await?;
+    site.first.restart_registry().await?;
+    wait_validators(&site.first, 4, "node1").await?;
+    load.wait_for_more(3, START).await?;
+
+    // The replica that missed the change catches up while the other runs.
+    registry(&site.second, APPOINT, &Vec::new()).await?;
+    site.second.restart_registry().await?;
+    let shown = site.second.status().await?.authority;
+    ensure!(
+        shown
+            .as_ref()
+            .is_some_and(|shown| shown.key.to_string() == key),
+        "{shown:?}"
+    );
+    site.first.nothing_lost(load).await?;
     site.second.kill_registry().await?;
     site.second.finish().await?;
     site.first.finish().await

@@ -368,5 +368,5 @@ async fn restores_a_backup(machines: &mut Machines) -> anyhow::Result<()> {
     }
     wait_for(machines, "node4", Role::Validator, READY).await?;
     let is_back = format!("test $({first_block}) = {expected}");
-    machines.until(4, &is_back, READY).await
+    machines.until(4, &is_back, READY).await.map(drop)
 }

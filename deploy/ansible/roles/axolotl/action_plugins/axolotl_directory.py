@@ -15,6 +15,12 @@ class ActionModule(Action):
     def perform(self, arguments: Json) -> Json:
         site = self.site
         match arguments["step"]:
+            case "require_current":
+                site.require_current(arguments["record"])
+            case "record_secrets":
+                site.record_secrets(arguments["record"])
+            case "keep_genesis":
+                site.save("genesis.json", self.fetch(arguments["path"]).decode(), 0o644)
             case "complete":
                 site.complete(arguments["record"], self.copy_on_machine, arguments["is_restore"])
             case "meet_registry":
@@ -22,7 +28,7 @@ class ActionModule(Action):
                 site.meet_registry(ca, token)
                 site.save("axolotl.toml", arguments["settings"], 0o644)
             case "record":
-                site.save_document("site.json", arguments["record"])
+                site.save_record(arguments["record"])
             case "begin_rotation":
                 rotation.begin(site, arguments["backup_url"], arguments["nodes"])
             case "advance_rotation":

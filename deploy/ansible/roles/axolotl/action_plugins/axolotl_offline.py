@@ -27,7 +27,9 @@ class ActionModule(Action):
                 generation = max(int(arguments["generation"]) + 1, site.rotation["number"])
                 command = ["appoint", offline.public_key(site.rotation["authority_key"]), "--generation", str(generation)]
                 appointment = offline.sign(keys, command, genesis=self.fetch(arguments["genesis"]))
-                site.save_document("rotation.json", {**site.rotation, "appointment": appointment})
+                ca = offline.registry_ca(site.rotation["authority_key"])
+                site.save_document("rotation.json", {**site.rotation, "appointment": appointment, "registry_ca": ca})
+                site.save("ca.pem", site.all_cas, 0o644)
             case "approve_restart":
                 record, genesis = self.fetch(arguments["record"]).decode(), self.fetch(arguments["genesis"])
                 approved = offline.sign(keys, ["approve-restart"], record, genesis)

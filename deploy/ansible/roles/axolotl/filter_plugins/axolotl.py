@@ -45,6 +45,11 @@ def rotation_step(record: Json) -> int:
     return int(record.get("rotation", {}).get("step", 0))
 
 
+def revision(record: Json) -> int:
+    """Counts the changes of the site's secrets."""
+    return int(record.get("digests", {}).get("revision", 0))
+
+
 @dataclass
 class Site:
     """The facts of each machine that stays, and what the operator asks for."""
@@ -66,7 +71,11 @@ class Site:
         """The machines' newest copy stands in for a record that was lost or moved."""
         copies: list[Json] = [machine["record"] for machine in self.machines.values()]
         newest = max(copies, key=lambda copy: (copy.get("restored_at", ""), rotation_step(copy), len(copy)))
-        return self.wanted["record"] or newest
+        record: Json = self.wanted["record"] or newest
+        # A run from another directory may have changed secrets since.
+        of_this_chain = (copy for copy in copies if copy.get("genesis_hash") == record.get("genesis_hash"))
+        latest = max([*of_this_chain, record], key=revision)
+        return {**record, "digests": latest["digests"]} if revision(latest) else record
 
     @property
     def is_founding(self) -> bool:
@@ -114,7 +123,9 @@ class Site:
     @property
     def keeper(self) -> str:
         """The machine that can replace most of a lost site directory."""
-        merits = (self.having("site_ca"), self.holding("backup.pass"), self.having("record"), self.holding("site-ca.key"), [self.source])
+        # One that was off may still have a revoked token.
+        current = [name for name, machine in self.machines.items() if revision(machine["record"]) >= revision(self.record)]
+        merits = (self.having("site_ca"), self.holding("backup.pass"), current, self.having("record"), self.holding("site-ca.key"), [self.source])
         return max(self.machines, key=lambda name: [name in merit for merit in merits])
 
     def slots(self, name: str) -> range:
@@ -256,7 +267,8 @@ def migrating(site: Site) -> list[str]:
 def refreshable(site: Site) -> list[str]:
     """The machines that may get tokens and certificates, whatever else is wrong with the site."""
     is_ours = site.wanted["site_ca"] and not any(fault for name in site.machines for fault in faults_of_identity(site, name))
-    is_sound = is_ours and not site.wanted["renews_at_once"]
+    takes_limit = site.wanted["action"] in ("upgrade", "reboot")
+    is_sound = is_ours and not site.wanted["renews_at_once"] and (takes_limit or not site.wanted["is_limited"])
     return [name for name in site.having("applied") if is_sound and site.machines[name]["address"] in site.machines[name]["addresses"]]
 
 

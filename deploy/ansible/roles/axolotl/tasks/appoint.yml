@@ -1,4 +1,4 @@
-# Gives all replicas the appointed authority key at once. Blocks continue, but nothing heals until they are back.
+# Gives all replicas the appointed authority key at once. Nodes and gateways already trust its CA.
 - name: Change the authority key
   when: inventory_hostname in axolotl_plan.replicas and ansible_facts.axolotl.has_registry
   vars: {axolotl_handed: /run/axolotl-appointment}
@@ -6,28 +6,13 @@
     - name: Hand over the key and its appointment
       axolotl_offline: {step: hand_over, directory: "{{ axolotl_handed }}"}
 
-    - name: Stop the replicas
-      ansible.builtin.systemd: {name: axolotl-registry, state: stopped}
-
-    # The lease of a replica that was killed takes seconds to end.
+    # One replica changes the store, and the others then only their files, unless that one has died.
     - name: Appoint the key in the store
-      ansible.builtin.command:
+      ansible.builtin.script:
         cmd: >-
+          appoint.sh {{ axolotl_handed }} {{ 0 if inventory_hostname == axolotl_plan.source else 2 }}
           {{ axolotl_as_service }} registry store appoint --data-dir {{ axolotl_registry_dir }}
-          --authority-key {{ axolotl_handed }}/authority_key --appointment {{ axolotl_handed }}/appointment
-        chdir: /
-      throttle: 1
-      register: axolotl_result
-      until: axolotl_result.rc == 0
-      retries: 5
-      delay: 2
       changed_when: true
-  always:
-    - name: Start the replicas
-      ansible.builtin.systemd: {name: axolotl-registry, state: started}
-
-    - name: Delete the key's second copy
-      axolotl_write: {absent: ["{{ axolotl_handed }}"]}
 
 - name: Wait for the new join token
   ansible.builtin.wait_for: {path: "{{ axolotl_registry_dir }}/join_token", timeout: "{{ axolotl_timeout }}"}

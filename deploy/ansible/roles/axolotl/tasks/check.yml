@@ -38,6 +38,19 @@
   ansible.builtin.meta: end_host
   when: inventory_hostname in axolotl_absent
 
+# It lasts as long as this process, which restore.yml takes through here twice.
+- name: Lock the machines
+  axolotl_lock:
+  register: axolotl_locked
+  when: axolotl_locked is not defined
+
+- name: Lock those outside the limit
+  axolotl_lock:
+  loop: "{{ groups.axolotl | difference(ansible_play_hosts_all + [axolotl_retiring | default('')]) }}"
+  delegate_to: "{{ item }}"
+  ignore_unreachable: true
+  run_once: true
+
 - name: Look for the package and the genesis template
   ansible.builtin.stat: {path: "{{ axolotl_local[item] }}", follow: true, get_mime: false, get_attributes: false}
   loop: [package, genesis]
@@ -48,6 +61,15 @@
 
 - name: Survey
   ansible.builtin.import_tasks: survey.yml
+
+- name: Require a current site directory
+  axolotl_directory: {step: require_current, record: "{{ axolotl_plan.record }}"}
+  run_once: true
+
+- name: Record edited tokens
+  axolotl_directory: {step: record_secrets, record: "{{ axolotl_plan.record }}"}
+  run_once: true
+  when: axolotl_plan.refreshable | length > 0 and axolotl_action | default('deploy') == 'deploy'
 
 - name: Apply tokens, and renew certificates
   axolotl_configure:

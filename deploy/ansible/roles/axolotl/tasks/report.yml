@@ -13,6 +13,13 @@
   loop: "{{ axolotl_status.answer.replicas }}"
   run_once: true
 
+# The commands of the offline keys need it when no node may be able to serve it.
+- name: Keep the chain's genesis in the site directory
+  axolotl_directory: {step: keep_genesis, path: "{{ ansible_facts.axolotl.genesis }}"}
+  when:
+    - inventory_hostname == axolotl_surveys | dict2items | selectattr('value.genesis') | map(attribute='key') | first | default('')
+    - axolotl_plan.new_chain or (axolotl_local.site ~ '/genesis.json') is not file
+
 - name: Wait for the backup
   axolotl_await: {goal: archived, subject: "{{ axolotl_status.answer.height }}"}
   run_once: true

@@ -28,9 +28,18 @@
   ansible.builtin.include_tasks: rotate_archive.yml
   when: axolotl_state.stage == 'archive'
 
-- name: Appoint a new authority key
-  ansible.builtin.include_tasks: rotate_authority.yml
+- name: Deal with the authority key
   when: axolotl_state.stage == 'authority' and axolotl_has_offline_keys and not axolotl_has_signer
+  block:
+    # Once its successor is signed for, the store may already have changed.
+    - name: Record whether it stays
+      ansible.builtin.include_tasks: record.yml
+      vars:
+        axolotl_news: {kept_authority_key: "{{ keep_authority_key | default(false) | bool and not axolotl_state.appointed }}"}
+
+    - name: Appoint a new one
+      ansible.builtin.include_tasks: rotate_authority.yml
+      when: not axolotl_record.kept_authority_key
 
 - name: Go on to the CA and the tokens
   ansible.builtin.include_tasks: advance.yml

@@ -17,6 +17,9 @@
         generation: "{{ axolotl_status.answer.authority.generation }}"
         genesis: "{{ ansible_facts.axolotl.genesis }}"
 
+- name: Have nodes and gateways trust its CA beside the old one
+  ansible.builtin.import_tasks: files.yml
+
 - name: Put it into force
   ansible.builtin.import_tasks: appoint.yml
 

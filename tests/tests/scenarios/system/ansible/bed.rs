@@ -98,6 +98,12 @@ impl Bed {
         self.apply("destroy", machines).await
     }
 
+    /// Cuts a machine's power, or brings it back.
+    pub(super) async fn power(&self, machine: u8, is_on: bool) -> anyhow::Result<()> {
+        let verb = if is_on { "on" } else { "off" };
+        self.apply(verb, &[machine]).await
+    }
+
     /// Replaces machines 1 to 3 by bare ones, and deletes their site directory and backup.
     pub(super) async fn reset(&self) -> anyhow::Result<()> {
         self.destroy(&[1, 2, 3]).await?;

@@ -89,6 +89,12 @@ pub(super) async fn deploy(site: &Site<'_>) -> anyhow::Result<()> {
     // The playbook saw it healthy, but one late probe of etcd fails the strict check until the next.
     eventually("a healthy site", || site.is_healthy()).await?;
     calls_need_tokens(site).await?;
+    let genesis = "axolotl genesis show --json hosts.site/genesis.json | jq -r .genesis_hash";
+    let (kept, running) = (site.bed.operator(genesis).await?, site.status().await?);
+    ensure!(
+        json!(kept) == json!(running.genesis_hash),
+        "the site directory has the genesis {kept}"
+    );
     secrets::are_separated(site).await?;
     let plain = "axolotl block 2>&1 | grep -F -- '--config /etc/axolotl/site/axolotl.toml'";
     site.on_each(plain).await?;

@@ -8,11 +8,24 @@ use axolotl_tests::{Acknowledged, checks, posts, wait};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::{bed::OPERATOR, client::Client, deployment, eventually, rotation, secrets, site::Site};
+use super::{
+    bed::OPERATOR, client::Client, deployment, eventually, impostors, rotation, secrets,
+    site::Site, snippets, team,
+};
 
 /// Those that must raise no alert come first, because the registry does not repeat an alert about an event for a while.
-pub(super) const STAGES: [&str; 9] = [
-    "reboot", "upgrade", "settings", "revoke", "rebuild", "replace", "rotate", "two-lost",
+pub(super) const STAGES: [&str; 12] = [
+    "reboot",
+    "upgrade",
+    "settings",
+    "revoke",
+    "snippets",
+    "impostors",
+    "team",
+    "rebuild",
+    "replace",
+    "rotate",
+    "two-lost",
     "all-lost",
 ];
 const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(30);
@@ -29,7 +42,7 @@ sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
 dpkg-deb -Znone --build next next.deb >/dev/null
 sha256sum <next/usr/bin/axolotl";
 
-const AS_LEAVER: &str = r#"ask() { curl -sk -o /dev/null -w '%{http_code}' -H 'Authorization: Bearer 0123456789abcdef' "$@"; }
+pub(super) const AS_LEAVER: &str = r#"ask() { curl -sk -o /dev/null -w '%{http_code}' -H 'Authorization: Bearer 0123456789abcdef' "$@"; }
 ask --json '{"jsonrpc":"2.0","id":1,"method":"eth_chainId"}' https://$at:8545
 ask https://$at:9443/backup/sources"#;
 /// Holds dpkg's lock until 25 s after a maintenance has begun.
@@ -65,7 +78,7 @@ pub(super) struct Operations<'a> {
     pub(super) site: Site<'a>,
     alerts: watch::Sender<Alerts>,
     /// The transfers of all stages so far.
-    acknowledged: Vec<Acknowledged>,
+    pub(super) acknowledged: Vec<Acknowledged>,
 }
 
 impl<'a> Operations<'a> {
@@ -102,6 +115,9 @@ impl<'a> Operations<'a> {
             "upgrade" => Box::pin(self.upgrade()).await,
             "settings" => Box::pin(self.change_settings()).await,
             "revoke" => Box::pin(self.revoke()).await,
+            "snippets" => Box::pin(snippets::work(&self.site)).await,
+            "impostors" => Box::pin(impostors::are_refused(&self.site)).await,
+            "team" => Box::pin(team::alternates(self)).await,
             "rotate" => Box::pin(rotation::after_a_theft(self)).await,
             "rebuild" => Box::pin(self.rebuild_each()).await,
             "replace" => Box::pin(self.replace_machines()).await,
@@ -131,7 +147,7 @@ impl<'a> Operations<'a> {
     }
 
     /// Checks that nothing acknowledged is lost, that the backup keeps up, and that no alert stays open.
-    async fn settle(&self) -> anyhow::Result<()> {
+    pub(super) async fn settle(&self) -> anyhow::Result<()> {
         wait::span(ALERT_DELAY).await;
         checks::all_present(&self.site.gateways()?, &self.acknowledged).await?;
         if let Some(last) = self.acknowledged.last() {
@@ -158,7 +174,7 @@ impl<'a> Operations<'a> {
     }
 
     /// Counts the epochs that took over from a lost quorum.
-    async fn recoveries(&self) -> anyhow::Result<usize> {
+    pub(super) async fn recoveries(&self) -> anyhow::Result<usize> {
         let url = format!("{}/membership", self.site.registry().await?);
         let response = self.site.http(Some("read_token"))?.get(url).send().await?;
         let membership: MembershipResponse = response.error_for_status()?.json().await?;

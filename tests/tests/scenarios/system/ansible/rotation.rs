@@ -7,7 +7,7 @@ use axolotl_tests::binaries;
 
 use super::{operations::Operations, secrets, site::Site};
 
-const SECOND_RUN: &str = "rotate.yml -e end_old_secrets=true";
+pub(super) const SECOND_RUN: &str = "rotate.yml -e end_old_secrets=true";
 const RELEASE_0_4: &str = "70c86ae8";
 
 async fn node_keys(site: &Site<'_>) -> anyhow::Result<BTreeSet<String>> {
@@ -110,6 +110,8 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     operations.roll("upgrade.yml -vvv").await?;
     bed.operator("cmp hosts.site/site-ca.key original.key")
         .await?;
+    // Only now can etcd require its own certificate of every member.
+    operations.roll("site.yml").await?;
     secrets::are_separated(&operations.site).await?;
     operations.site.is_converged().await?;
     let mut rollback = operations.site.clone();

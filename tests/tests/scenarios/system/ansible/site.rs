@@ -19,6 +19,8 @@ use crate::system::package_on_debian::release;
 
 pub(super) const CHAIN_ID: u64 = 4242;
 const PAGE: &str = "docs/production.md";
+/// The machines of the documented inventory. The tests use three, so that the loss of one can cost the quorum.
+const DOCUMENTED: [u8; 4] = [1, 2, 3, 4];
 const MAX_INVENTORY_LINES: usize = 15;
 const PLAYBOOK_TIMEOUT: Duration = Duration::from_secs(900);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,6 +59,14 @@ fn host_lines(machines: &[u8]) -> String {
     machines.iter().map(line).collect()
 }
 
+/// Returns the block of the manual that has this mark.
+pub(super) fn snippet(mark: &str) -> anyhow::Result<String> {
+    let page = fs::read_to_string(binaries::repository().join(PAGE))?;
+    let mut blocks = document::steps(&page).into_iter();
+    let block = blocks.find(|block| block.mark.as_deref() == Some(mark));
+    Ok(block.with_context(|| format!("{PAGE}: no {mark:?}"))?.text)
+}
+
 fn print_tail(output: &str) {
     let skipped = output.lines().count().saturating_sub(TAIL_LINES);
     for line in output.lines().skip(skipped) {
@@ -83,7 +93,7 @@ impl<'a> Site<'a> {
         let machines = vec![1, 2, 3];
         ensure!(
             documented.lines().count() <= MAX_INVENTORY_LINES
-                && documented.contains(&host_lines(&machines)),
+                && documented.contains(&host_lines(&DOCUMENTED)),
             "{PAGE}: the inventory is too long, or its hosts are not the bed's:\n{documented}"
         );
         let package = documented
@@ -153,7 +163,7 @@ impl<'a> Site<'a> {
     fn inventory(&self) -> String {
         let text = self
             .documented
-            .replace(&host_lines(&[1, 2, 3]), &host_lines(&self.machines));
+            .replace(&host_lines(&DOCUMENTED), &host_lines(&self.machines));
         let kept = text.lines().filter(|line| {
             let name = line.split(':').next().unwrap_or_default();
             !self.variables.contains_key(name.trim())

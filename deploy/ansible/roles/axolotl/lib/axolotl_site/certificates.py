@@ -100,4 +100,5 @@ class Ca:
         """Returns certificate and key as one file, so that one rename replaces both under a running service."""
         usages = [x509.OID_SERVER_AUTH, *[x509.OID_CLIENT_AUTH] * opens_etcd]
         extensions = [x509.BasicConstraints(False, None), x509.ExtendedKeyUsage(usages), alternative_names(hosts)]
+        # By this subject, etcd and the program tell the services of one machine apart.
         return "".join(create(f"Axolotl {service}", days, extensions, self.issuer))

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from . import Json, tokens
+from . import Json, SiteError, digests, tokens
 from .certificates import Ca, public_keys
 
 # The stages of a rotation in which both old and new secrets are valid.
@@ -70,6 +70,34 @@ class Directory:
         return self.document("site.json")
 
     @property
+    def shared(self) -> dict[str, str]:
+        """The files of which an old copy would take a change back, if they are here."""
+        contents = {name: self.text(name) for name in (*tokens.FILES, "site-ca.pem")} | {"backup.pass": self.backup_password}
+        return {name: text for name, text in contents.items() if text}
+
+    def require_current(self, on_machines: Json) -> None:
+        """Raises SiteError if a secret has changed elsewhere since this directory got it."""
+        names = digests.outdated(digests.newest(on_machines, self.record), self.shared, self.document("held.json"))
+        if names:
+            raise SiteError(
+                f"{self.path} is out of date, and nothing was changed: a run from another copy has replaced {', '.join(names)}. Get the "
+                "directory of that run, and repeat your edits in it. If it is lost, move this one away: site.yml fetches what the machines have."
+            )
+
+    def save_record(self, record: Json) -> None:
+        """Writes site.json, with the digests of the secrets that are here now. The run must have passed `require_current`."""
+        shared = self.shared
+        current = digests.updated(digests.newest(record, self.record), shared)
+        self.save_document("site.json", {**record, "digests": current})
+        # This file travels with the secrets, and site.json also without them.
+        self.save_document("held.json", {name: current["files"][name] for name in shared})
+
+    def record_secrets(self, on_machines: Json) -> None:
+        """Records edited and fetched secrets, once the site has a record."""
+        if record := self.record or on_machines:
+            self.save_record({**record, "digests": digests.newest(on_machines, self.record)})
+
+    @property
     def rotation(self) -> dict[str, Any]:
         """The secrets of the rotation that is under way, if any."""
         found, noted = self.document("rotation.json"), self.record.get("rotation", {})
@@ -91,8 +119,14 @@ class Directory:
         return "".join(f"{pem.strip()}\n" for pem in pems)
 
     @property
+    def next_registry_ca(self) -> str:
+        """The CA of the appointed authority key, until the registry is known to have it."""
+        announced: str = self.rotation.get("registry_ca", "") if self.stage == "authority" else ""
+        return announced if public_keys(announced) != public_keys(self.text("registry-ca.pem")) else ""
+
+    @property
     def all_cas(self) -> str:
-        return self.site_cas + self.text("registry-ca.pem")
+        return self.site_cas + self.text("registry-ca.pem") + self.next_registry_ca
 
     def valid_tokens(self, name: str) -> str:
         text = self.text(name)
@@ -136,6 +170,7 @@ class Directory:
         for name in (*tokens.FILES, "backup.pass"):
             if not self.has(name):
                 self.save(name, fetch(name) or f"{new_secret()}\n")
+        self.record_secrets(record)
 
     def meet_registry(self, ca: str, join_token: str) -> None:
         # Each replica signs its own certificate for the one key.

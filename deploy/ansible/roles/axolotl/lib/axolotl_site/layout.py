@@ -1,12 +1,13 @@
 """Which files a machine gets, and which user can read each."""
 
+import json
 import os
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import Json, SiteError
+from . import Json, SiteError, digests
 from .directory import Directory
 
 ETC = "/etc/axolotl"
@@ -21,6 +22,7 @@ READERS = {
     "node_token": ("site", "gateway", "node"),
     "rpc_token": ("site", "gateway"),
     "join_token": ("registry", "node"),
+    "next-ca.pem": ("node",),
     "admin_token": ("site", "registry"),
     "backup.pass": ("site", "registry"),
     "backup.credentials": ("registry",),
@@ -64,6 +66,12 @@ class Layout:
         return {name: self.site.valid_tokens(name) for name in names if self.site.has(name)}
 
     @property
+    def record(self) -> Json:
+        """The machine's own site.json, with the directory's digests."""
+        record = {**self.machine["record"], "digests": digests.newest(self.site.record)}
+        return file(f"{ETC}/site/site.json", json.dumps(record, indent=4, sort_keys=True))
+
+    @property
     def hosts(self) -> list[str]:
         return [self.machine["address"], self.machine["host"], "127.0.0.1", "localhost"]
 
@@ -83,6 +91,9 @@ class Layout:
         """Returns what running services reload, and what needs no other machine."""
         services, ca = list(self.machine["certificates"]), self.site.ca()
         files = [*self.secrets(self.tokens(EDITABLE if with_tokens else ()), services), *self.certificates(services)]
+        if with_tokens and self.machine["record"]:
+            # Its digests keep a run from an older directory from taking the edits back.
+            files.insert(0, self.record)
         if self.shares_user and self.machine["has_expired"] and ca.issuer:
             pem = ca.issue("machine", self.hosts, self.days, opens_etcd=True)
             files += [file(f"{ETC}/machine.{kind}", pem, "axolotl", "0600") for kind in ("key", "pem")]
@@ -119,6 +130,10 @@ class Layout:
         if credentials:
             contents["backup.credentials"] = site.read(Path(credentials))
         own_files, surplus = self.own_files(own, settings)
+        if site.next_registry_ca:
+            contents["next-ca.pem"] = site.next_registry_ca
+        else:
+            surplus.append(f"{ETC}/node/next-ca.pem")
         if not self.is_replica:
             surplus += [f"{ETC}/{name}" for name in ("axolotl.toml", *ON_REPLICAS, *(f"site/{name}" for name in ONLY_ON_REPLICAS))]
         surplus += [f"{DATA}/chain/gateway", *(f"{ETC}/{name}" for name in SHARED_FILES)]

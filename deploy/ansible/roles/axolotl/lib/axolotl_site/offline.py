@@ -25,6 +25,15 @@ def public_key(seed: str) -> str:
     return f"0x{key.public_bytes(Encoding.Raw, PublicFormat.Raw).hex()}"
 
 
+def registry_ca(seed: str) -> str:
+    """Returns the CA that a registry with this authority key has."""
+    line = ["axolotl", "authority", "ca", "--key", "/dev/stdin"]
+    done = subprocess.run(line, input=seed, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SiteError(f"`axolotl authority ca` failed; this computer needs release 0.6 or later: {done.stderr.strip()}")
+    return done.stdout
+
+
 @dataclass
 class Key:
     """One entry of `axolotl_offline_keys`."""

@@ -3,7 +3,7 @@
 | stage | the machines get |
 |---|---|
 | archive | the new archive and its password, and no other new secret |
-| authority | the appointed authority key |
+| authority | the registry's next CA, then the appointed authority key |
 | trust | the new CA and tokens beside the old ones, and new node keys |
 | use | certificates of the new CA, except on gateways; they send the new tokens |
 | overlap | nothing: clients change over, until the second run |
@@ -24,8 +24,10 @@ STAGES = ("archive", "authority", "trust", "use", "overlap", "end", "done")
 def note(site: Directory, number: int, stage: str, news: Json) -> None:
     # The step lets a machine tell that the operator's directory is an old copy.
     progress = {"number": number, "stage": stage, "step": number * len(STAGES) + STAGES.index(stage)}
-    site.save_document("site.json", {**site.record, **news, "rotation": progress})
+    site.save_record({**site.record, **news, "rotation": progress})
     site.save("backup.pass", site.backup_password)
+    # The record may have named another password.
+    site.save_record(site.record)
     site.save("ca.pem", site.all_cas, 0o644)
 
 
