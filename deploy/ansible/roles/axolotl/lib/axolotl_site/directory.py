@@ -69,15 +69,14 @@ class Directory:
     def record(self) -> dict[str, Any]:
         return self.document("site.json")
 
-    @property
-    def shared(self) -> dict[str, str]:
-        """The files of which an old copy would take a change back, if they are here."""
-        contents = {name: self.text(name) for name in (*tokens.FILES, "site-ca.pem")} | {"backup.pass": self.backup_password}
+    def shared(self, record: Json) -> dict[str, str]:
+        """Returns the files of which an old copy would take a change back, if they are here."""
+        contents = {name: self.text(name) for name in (*tokens.FILES, "site-ca.pem")} | {"backup.pass": self.password_in(record)}
         return {name: text for name, text in contents.items() if text}
 
     def require_current(self, on_machines: Json) -> None:
         """Raises SiteError if a secret has changed elsewhere since this directory got it."""
-        names = digests.outdated(digests.newest(on_machines, self.record), self.shared, self.document("held.json"))
+        names = digests.outdated(digests.newest(on_machines, self.record), self.shared(self.record), self.document("held.json"))
         if names:
             raise SiteError(
                 f"{self.path} is out of date, and nothing was changed: a run from another copy has replaced {', '.join(names)}. Get the "
@@ -86,7 +85,7 @@ class Directory:
 
     def save_record(self, record: Json) -> None:
         """Writes site.json, with the digests of the secrets that are here now. The run must have passed `require_current`."""
-        shared = self.shared
+        shared = self.shared(record)
         current = digests.updated(digests.newest(record, self.record), shared)
         self.save_document("site.json", {**record, "digests": current})
         # This file travels with the secrets, and site.json also without them.
@@ -146,9 +145,14 @@ class Directory:
     def backup_url(self, setting: str) -> str:
         return archive_url(setting, self.archive["number"]) if self.is_rotated(setting) else setting
 
+    def password_in(self, record: Json) -> str:
+        """Returns the password of a record's newest archive."""
+        archives: list[Json] = record.get("archives") or [{}]
+        return self.text(archives[-1].get("password_file", "")) or self.text("backup.pass")
+
     @property
     def backup_password(self) -> str:
-        return self.text(self.archive.get("password_file", "")) or self.text("backup.pass")
+        return self.password_in(self.record)
 
     def complete(self, record: Json, fetch: Callable[[str], str], is_restore: bool) -> None:
         """Fetches what is missing from a machine, and creates what no machine has."""

@@ -26,8 +26,6 @@ def note(site: Directory, number: int, stage: str, news: Json) -> None:
     progress = {"number": number, "stage": stage, "step": number * len(STAGES) + STAGES.index(stage)}
     site.save_record({**site.record, **news, "rotation": progress})
     site.save("backup.pass", site.backup_password)
-    # The record may have named another password.
-    site.save_record(site.record)
     site.save("ca.pem", site.all_cas, 0o644)
 
 
