@@ -6,7 +6,10 @@ use anyhow::Context;
 use axolotl_common::ProcessId;
 use axolotl_service::{control_socket, http_server, watchdog::Watchdog};
 use axolotl_storage::DataDir;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    sync::watch,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{holdings, server_runtime};
@@ -37,12 +40,13 @@ pub(super) struct Listeners {
     pub(super) tasks: Tasks,
     running: watch::Sender<Option<Running>>,
     _watchdog: Watchdog,
+    _reservation: TcpSocket,
 }
 
 impl Listeners {
     /// Binds all ports, so that a conflict is reported before the registry counts on this node. Returns that of JSON-RPC too,
     /// which is served later.
-    pub(super) async fn bind(
+    pub(super) fn bind(
         config: &Config,
         data: &DataDir,
         shutdown: &CancellationToken,
@@ -55,10 +59,8 @@ impl Listeners {
         let rpc =
             http_server::bind(config.rpc).map_err(taken("JSON-RPC", config.rpc, "RPC_PORT"))?;
         // For PORT=0 the system chooses here, because the port is advertised before the network starts.
-        let p2p = TcpListener::bind(config.p2p)
-            .await
-            .map_err(taken("libp2p", config.p2p, "PORT"))?
-            .local_addr()?;
+        let reservation = reserve(config.p2p).map_err(taken("libp2p", config.p2p, "PORT"))?;
+        let p2p = reservation.local_addr()?;
         let (host, http_address) = (&config.advertise_host, http.local_addr()?);
         tracing::info!(address = %http_address, "HTTP server is listening");
         let scheme = config.rpc_tls.as_ref().map_or("http", |_| "https");
@@ -89,6 +91,7 @@ impl Listeners {
                 .transpose()?,
             tasks: Tasks::default(),
             _watchdog: watchdog(running.subscribe()),
+            _reservation: reservation,
             running,
         };
         listeners.serve(config, data, http, shutdown.clone());
@@ -168,6 +171,18 @@ fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
     })
 }
 
+/// Binds a port without listening. libp2p can then still listen on it, but the system gives it to no other socket while the chain
+/// is opened.
+fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4(),
+        SocketAddr::V6(_) => TcpSocket::new_v6(),
+    }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
 /// Returns the error for an address that cannot be listened on.
 fn taken(
     what: &'static str,
@@ -195,5 +210,23 @@ fn multiaddr(host: &str, port: u16) -> String {
         Ok(std::net::IpAddr::V4(ip)) => format!("/ip4/{ip}/tcp/{port}"),
         Ok(std::net::IpAddr::V6(ip)) => format!("/ip6/{ip}/tcp/{port}"),
         Err(_) => format!("/dns4/{host}/tcp/{port}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reserved_port_goes_only_to_a_listener() {
+        let reservation = reserve(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = reservation.local_addr().unwrap();
+        let outgoing = TcpSocket::new_v4().unwrap();
+        assert_eq!(
+            outgoing.bind(address).unwrap_err().kind(),
+            ErrorKind::AddrInUse
+        );
+        let _listener = TcpListener::bind(address).await.unwrap();
+        assert_eq!(reserve(address).unwrap_err().kind(), ErrorKind::AddrInUse);
     }
 }

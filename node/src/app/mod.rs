@@ -70,7 +70,7 @@ fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
 async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()> {
     let started = SystemTime::now();
     let mut data = open_directory(&config)?;
-    let (mut listeners, rpc_listener) = Listeners::bind(&config, &data, &shutdown).await?;
+    let (mut listeners, rpc_listener) = Listeners::bind(&config, &data, &shutdown)?;
     let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
     let Some(genesis) = genesis::obtain(&config, &mut data, registry, readiness, &shutdown).await?
     else {
