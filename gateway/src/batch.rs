@@ -15,7 +15,7 @@ use crate::{
     outbox::{self, MAX_CALLS},
     relay::{Relay, Relayed, is_send_left_to_others, is_unconfirmed},
     reply::Reply,
-    submit::Submission,
+    submit::{Submission, is_full},
 };
 
 /// Splits a batch, in order, into runs of transactions that can be forwarded together, and single other calls. Shed
@@ -54,9 +54,15 @@ pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Re
     let mut sending = Vec::new();
     for share in shares(relay, run) {
         sending.push(async move {
-            let replies = share.send(relay, seen).await;
+            let (mut replies, full) = share.send(relay, seen).await;
             for (place, reply) in &replies {
                 admission::settle(&run[*place], reply);
+            }
+            // Each is settled at once: after a refusal, the rest get no second call.
+            for (place, submission, relayed) in full {
+                let reply = submission.try_reserve(relayed, seen).await;
+                admission::settle(&run[place], &reply);
+                replies.push((place, reply));
             }
             replies
         });
@@ -90,7 +96,13 @@ fn shares<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<Share<'a>> {
             continue;
         };
         let node = relay.nodes.for_account(&sent.sender).into_iter().next();
-        let submission = Submission::new(relay, call.id.as_deref(), &call.text, sent);
+        let submission = Submission::new(
+            relay,
+            call.id.as_deref(),
+            &call.text,
+            sent,
+            call.ticket.as_deref(),
+        );
         let address = node.as_ref().map(Arc::as_ptr);
         let is_same = |share: &&mut Share<'a>| share.node.as_ref().map(Arc::as_ptr) == address;
         match shares.iter_mut().find(is_same) {
@@ -104,8 +116,15 @@ fn shares<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<Share<'a>> {
     shares
 }
 
-impl Share<'_> {
-    async fn send(self, relay: &Relay, seen: &HeadMark) -> Vec<(usize, Reply)> {
+/// A transaction that found the pool full, with its place in the run and the node's refusal.
+type Unplaced<'a> = (usize, Submission<'a>, Relayed);
+
+impl<'a> Share<'a> {
+    async fn send(
+        self,
+        relay: &Relay,
+        seen: &HeadMark,
+    ) -> (Vec<(usize, Reply)>, Vec<Unplaced<'a>>) {
         let (mut senders, mut calls) = (BTreeSet::new(), Vec::new());
         for (_, submission) in &self.submissions {
             senders.insert(submission.sent.sender);
@@ -116,7 +135,7 @@ impl Share<'_> {
             None => Vec::new(),
         }
         .into_iter();
-        let (mut replies, mut open) = (Vec::new(), Vec::new());
+        let (mut replies, mut open, mut full) = (Vec::new(), Vec::new(), Vec::new());
         // Accepted transactions are recorded before any retry waits, so that they are resubmitted if their node fails meanwhile.
         for (place, submission) in self.submissions {
             match outcomes.next() {
@@ -129,7 +148,10 @@ impl Share<'_> {
                         node: self.node.clone(),
                         may_have_arrived: false,
                     };
-                    replies.push((place, submission.settle(relayed).await));
+                    match is_full(&relayed.reply) {
+                        true => full.push((place, submission, relayed)),
+                        false => replies.push((place, submission.settle(relayed).await)),
+                    }
                 }
                 Some(Err(silence)) => open.push((place, submission, silence.may_have_arrived())),
                 None => open.push((place, submission, false)),
@@ -138,6 +160,6 @@ impl Share<'_> {
         for (place, submission, may_have_arrived) in open {
             replies.push((place, submission.send(seen, may_have_arrived).await));
         }
-        replies
+        (replies, full)
     }
 }

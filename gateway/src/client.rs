@@ -1,6 +1,7 @@
 //! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
 
 use std::{
+    net::IpAddr,
     path::Path,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -178,6 +179,16 @@ pub(crate) enum Probe {
     Unavailable,
 }
 
+/// What a request says about its calls.
+enum Purpose {
+    /// Nothing.
+    Plain,
+    /// They are reads of several clients.
+    MergedReads,
+    /// They are of the client at this address.
+    ForClient(IpAddr),
+}
+
 /// The HTTP client, and the chain that it is bound to.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -251,7 +262,19 @@ impl Client {
         seen: &HeadMark,
         id: Option<&RequestId>,
     ) -> impl Future<Output = Result<Reply, Silence>> {
-        self.exchange(node, body, seen, id, false)
+        self.exchange(node, body, seen, id, Purpose::Plain)
+    }
+
+    /// As [`Self::call`], in the name of one client.
+    pub(crate) fn call_for(
+        &self,
+        client: IpAddr,
+        node: &Arc<Node>,
+        body: &Bytes,
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+    ) -> impl Future<Output = Result<Reply, Silence>> {
+        self.exchange(node, body, seen, id, Purpose::ForClient(client))
     }
 
     async fn exchange(
@@ -260,7 +283,7 @@ impl Client {
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
-        is_merged: bool,
+        purpose: Purpose,
     ) -> Result<Reply, Silence> {
         let address = node.address().ok_or(Silence::Lost)?;
         let _calling = node.begin_call();
@@ -270,9 +293,11 @@ impl Client {
         if let Some(id) = id {
             request = request.header(REQUEST_ID_HEADER, id.as_str());
         }
-        if is_merged {
-            request = request.header(MERGED_HEADER, "1");
-        }
+        let request = match purpose {
+            Purpose::Plain => request,
+            Purpose::MergedReads => request.header(MERGED_HEADER, "1"),
+            Purpose::ForClient(client) => request.header("x-forwarded-for", client.to_string()),
+        };
         let answer = async { Reply::read(request.send().await?).await };
         let reply = tokio::select! {
             biased;
@@ -321,7 +346,9 @@ impl Client {
         seen: &HeadMark,
         id: Option<&RequestId>,
     ) -> Vec<Result<Reply, Silence>> {
-        let outcome = self.exchange(node, &batch_of(calls), seen, id, true).await;
+        let outcome = self
+            .exchange(node, &batch_of(calls), seen, id, Purpose::MergedReads)
+            .await;
         let (outcomes, _) = unbatch(outcome, calls).await;
         outcomes
     }

@@ -22,6 +22,7 @@ use crate::{
     reply::{Refused, Reply},
     signable::{Unsignable, check, type_of},
     submit::Submission,
+    ticket::Ticket,
     typed_data,
 };
 
@@ -100,7 +101,10 @@ impl Signer<'_> {
         let id = call.id.as_deref();
         if &*call.method == "eth_sendTransaction" {
             return match call.params::<(TransactionRequest,)>() {
-                Ok((transaction,)) => self.send_transaction(id, transaction).await,
+                Ok((transaction,)) => {
+                    self.send_transaction(id, transaction, call.ticket.as_deref())
+                        .await
+                }
                 Err(error) => Reply::refused(id, &Refused::invalid(error)),
             };
         }
@@ -146,7 +150,12 @@ impl Signer<'_> {
         }
     }
 
-    async fn send_transaction(&self, id: Option<&str>, transaction: TransactionRequest) -> Reply {
+    async fn send_transaction(
+        &self,
+        id: Option<&str>,
+        transaction: TransactionRequest,
+        ticket: Option<&Ticket>,
+    ) -> Reply {
         let sender = transaction.from.unwrap_or_default();
         let account = match self.accounts.get(&sender) {
             Ok(account) => account,
@@ -171,7 +180,7 @@ impl Signer<'_> {
             "eth_sendRawTransaction",
             &json!([raw]),
         );
-        let submission = Submission::new(self.relay, id, &text, &sent);
+        let submission = Submission::new(self.relay, id, &text, &sent, ticket);
         submission.send(&self.relay.nodes.shown(), false).await
     }
 
@@ -259,7 +268,7 @@ impl Signer<'_> {
             .from(payer.signer.address())
             .to(address)
             .value(U256::from(FAUCET_WEI));
-        let reply = self.send_transaction(Some("1"), transaction).await;
+        let reply = self.send_transaction(Some("1"), transaction, None).await;
         match (reply.value(), reply.refusal()) {
             (Some(hash), _) => Ok(json!({ "hash": hash, "wei": FAUCET_WEI.to_string() })),
             (None, refusal) => {

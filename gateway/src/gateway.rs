@@ -398,7 +398,8 @@ impl Gateway {
             Kind::Signed { .. } => return Err(not_allowed(call)),
             Kind::Shed => return Err(admission::full().into()),
             Kind::Send(sent) => {
-                let submission = Submission::new(relay, id, &call.text, sent);
+                let submission =
+                    Submission::new(relay, id, &call.text, sent, call.ticket.as_deref());
                 let reply = submission.send(&seen, false).await;
                 admission::settle(call, &reply);
                 return Ok(reply);

@@ -117,7 +117,7 @@ impl Receipts {
         };
         let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
         let text = request(id, "eth_sendRawTransaction", &json!([raw]));
-        let submission = Submission::new(relay, Some(id), &text, sent);
+        let submission = Submission::new(relay, Some(id), &text, sent, call.ticket.as_deref());
         let reply = submission.send(seen, false).await;
         admission::settle(call, &reply);
         reply.successful()?;

@@ -24,6 +24,9 @@ const BACK_OFF: usize = 8;
 /// How long a sender's next nonce is remembered. The sender may have continued at another gateway.
 const NONCE_TTL: Duration = Duration::from_secs(3);
 
+/// Transactions in flight up to which an address is not taken for the cause of a full pool.
+const MAX_MODEST: usize = MIN_LIMIT / 2;
+
 /// How a transaction in flight ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
@@ -141,6 +144,15 @@ impl Shedder {
         self.in_flight += 1;
         *self.by_client.entry(client).or_default() += 1;
         self.window.lowest_tip = Some(self.window.lowest_tip.map_or(tip, |lowest| lowest.min(tip)));
+    }
+
+    /// Returns whether a client's transaction that found a pool full is worth a second call, for the reserve of its address.
+    pub(crate) fn may_use_reserve(&self, client: ClientAddress) -> bool {
+        !self.back_off.contains_key(&client)
+            && self
+                .by_client
+                .get(&client)
+                .is_none_or(|own| *own <= MAX_MODEST)
     }
 
     /// Records a nonce and returns `true`, unless it skips one that was probably shed: no block could include it.

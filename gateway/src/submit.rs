@@ -3,15 +3,19 @@
 use std::time::Instant;
 
 use axolotl_common::head_mark::HeadMark;
-use axolotl_jsonrpc::{error::RpcError, reasons::ALREADY_KNOWN};
+use axolotl_jsonrpc::{
+    error::RpcError,
+    reasons::{ALREADY_KNOWN, FULL},
+};
 use bytes::Bytes;
 use serde_json::json;
 
 use crate::{
     call::Sent,
     outbox,
-    relay::{Relay, Relayed, Route},
+    relay::{Relay, Relayed, Route, is_send_left_to_others, is_unconfirmed},
     reply::{Reply, quantity},
+    ticket::Ticket,
 };
 
 /// One call that submits a transaction. Of several calls with the same transaction only the first succeeds: a client counts
@@ -21,6 +25,7 @@ pub(crate) struct Submission<'a> {
     id: Option<&'a str>,
     pub(crate) text: &'a Bytes,
     pub(crate) sent: &'a Sent,
+    ticket: Option<&'a Ticket>,
     /// The highest block before the first attempt.
     height: Option<u64>,
     /// Whether an earlier call had sent the transaction.
@@ -34,6 +39,7 @@ impl<'a> Submission<'a> {
         id: Option<&'a str>,
         text: &'a Bytes,
         sent: &'a Sent,
+        ticket: Option<&'a Ticket>,
     ) -> Self {
         let nodes = relay.nodes.all();
         let height = nodes.iter().map(|node| node.head().height()).max();
@@ -43,6 +49,7 @@ impl<'a> Submission<'a> {
             id,
             text,
             sent,
+            ticket,
             height,
             was_sent,
         }
@@ -52,12 +59,47 @@ impl<'a> Submission<'a> {
     /// or it would check balance and nonce against an older state than the client has read.
     /// `may_have_arrived`: an earlier attempt may have taken effect without a confirmation.
     pub(crate) async fn send(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
+        let relayed = self.relay_send(seen, may_have_arrived).await;
+        if is_full(&relayed.reply) {
+            return Box::pin(self.try_reserve(relayed, seen)).await;
+        }
+        self.settle(relayed).await
+    }
+
+    async fn relay_send(&self, seen: &HeadMark, may_have_arrived: bool) -> Relayed {
         let route = Route::Send {
             sender: self.sent.sender,
             may_share: outbox::fits(self.id, self.text),
         };
         let mut relayed = self.relay.relay_to(self.text, &route, seen).await;
         relayed.may_have_arrived |= may_have_arrived;
+        relayed
+    }
+
+    /// Settles a transaction that found a pool full, after asking that node once more with the client's address. Requests are
+    /// shared, so the node took it for part of the gateway's load.
+    pub(crate) async fn try_reserve(&self, full: Relayed, seen: &HeadMark) -> Reply {
+        let client = self.ticket.and_then(Ticket::reserve_for);
+        let Some((client, node)) = client.zip(full.node.clone()) else {
+            return self.settle(full).await;
+        };
+        let (relay, earlier) = (self.relay, full.may_have_arrived);
+        let id = relay.request.as_ref();
+        let relayed = match relay
+            .client
+            .call_for(client, &node, self.text, seen, id)
+            .await
+        {
+            Ok(reply) if is_send_left_to_others(&reply) => {
+                self.relay_send(seen, earlier || is_unconfirmed(&reply))
+                    .await
+            }
+            Ok(reply) => Relayed { reply, ..full },
+            Err(silence) => {
+                self.relay_send(seen, earlier || silence.may_have_arrived())
+                    .await
+            }
+        };
         self.settle(relayed).await
     }
 
@@ -99,6 +141,13 @@ impl<'a> Submission<'a> {
             }
         }
     }
+}
+
+/// Returns whether a node had no room for a transaction.
+pub(crate) fn is_full(reply: &Reply) -> bool {
+    reply
+        .refusal()
+        .is_some_and(|refusal| refusal.reason() == FULL)
 }
 
 /// Returns the height of the block that holds a transaction.

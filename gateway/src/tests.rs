@@ -86,6 +86,8 @@ struct Chain {
     set_aside: Option<B256>,
     /// Has no room for so many more submissions.
     full_for: usize,
+    /// Has room all the same for those that name this client address.
+    reserve_for: Option<&'static str>,
     /// If set, it leaves probes unanswered, and counts them.
     ignored_probes: Option<usize>,
 }
@@ -226,11 +228,15 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
         "eth_sendRawTransaction" => {
             let raw: Data = serde_json::from_value(params[0].clone()).unwrap();
             let hash = Sent::read(&raw).unwrap().hash;
+            let client = headers.get("x-forwarded-for");
+            let is_reserved = client
+                .zip(chain.reserve_for)
+                .is_some_and(|(named, own)| named == own);
             match chain.pool.contains(&hash) {
                 true if chain.mined_at.is_some() => error = refusal("nonce too low"),
                 true => error = refusal("already known"),
                 false if chain.set_aside == Some(hash) => error = refusal("set aside"),
-                false if chain.full_for > 0 => {
+                false if chain.full_for > 0 && !is_reserved => {
                     chain.full_for -= 1;
                     error = refusal("full");
                 }

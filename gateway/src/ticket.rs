@@ -1,6 +1,7 @@
 //! Counts transactions as in flight for as long as their calls last.
 
 use std::{
+    net::IpAddr,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -42,6 +43,12 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
+    /// Returns the client's address, if a node should be asked for a place in its reserve.
+    pub(crate) fn reserve_for(&self) -> Option<IpAddr> {
+        self.client
+            .filter(|_| self.shedder.lock().may_use_reserve(self.client))
+    }
+
     pub(crate) fn release(&self, outcome: Outcome) {
         if !self.is_returned.swap(true, Relaxed) {
             self.shedder

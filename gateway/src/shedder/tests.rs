@@ -93,3 +93,14 @@ fn a_nonce_behind_one_that_a_node_refused_is_shed() {
     let passed = [5, 4, 5].map(|nonce| shedder.follow_nonce(now, Address::ZERO, nonce));
     assert_eq!(passed, [false, true, true]);
 }
+
+#[test]
+fn a_flood_gets_no_second_call_for_the_reserve() {
+    let (mut shedder, now) = overloaded();
+    shedder.enter(OTHER, TIP);
+    assert!(!shedder.may_use_reserve(None) && shedder.may_use_reserve(OTHER));
+    shedder.leave(now, OTHER, FULL);
+    assert!(!shedder.may_use_reserve(OTHER));
+    shedder.decide(now + WINDOW, OTHER, 1);
+    assert!(shedder.may_use_reserve(OTHER));
+}

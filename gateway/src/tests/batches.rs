@@ -298,3 +298,21 @@ async fn sends_behind_a_read_are_admitted_when_their_turn_comes() {
     let answers: Vec<Value> = serde_json::from_slice(waiting.await.text().unwrap()).unwrap();
     assert_eq!(outcome(&answers[1]), "txpool is full");
 }
+
+#[tokio::test]
+async fn a_full_pool_is_asked_again_with_the_clients_address() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (hashes, calls) = in_sequence(&client, 8).await;
+    node.chain().full_for = 100;
+    node.chain().reserve_for = Some("127.0.0.1");
+    assert_eq!(client.post(&calls[0]).await["result"], json!(hashes[0]));
+    assert_eq!(outcomes(&client, &calls[1..4]).await, json!(hashes[1..4]));
+    assert_eq!(node.chain().pool, hashes[..4]);
+
+    // Without a place in the reserve, only the first of a batch is tried twice.
+    node.chain().full_for = 100;
+    node.chain().reserve_for = None;
+    assert_eq!(outcomes(&client, &calls[4..]).await, json!(vec!["full"; 4]));
+    assert_eq!(node.chain().full_for, 100 - 5);
+}

@@ -20,6 +20,8 @@ use super::{
 pub(super) struct Caller {
     /// Address of the client.
     pub(super) client: Client,
+    /// The address for which that client claims to forward.
+    pub(super) forwarded_for: Client,
     /// The connection's subscriptions, where there can be any.
     pub(super) subscriber: Option<Subscriber>,
     /// The request, or the one with which a WebSocket began.

@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     io,
+    net::IpAddr,
     pin::Pin,
     sync::Arc,
     time::{Duration, SystemTime},
@@ -154,6 +155,12 @@ fn admit(rpc: &Rpc, headers: &HeaderMap) -> Result<Grant, Box<Response>> {
     Err(Box::new(refusal))
 }
 
+/// Returns the address that the nearest proxy or gateway names as its client.
+fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
+    let last = headers.get_all("x-forwarded-for").iter().next_back()?;
+    last.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
+}
+
 /// Answers one GET: with a WebSocket, or with a text for people.
 async fn greet(
     State(rpc): State<Arc<Rpc>>,
@@ -176,6 +183,7 @@ async fn greet(
     };
     let caller = Caller {
         client: Some(connection.address()),
+        forwarded_for: forwarded_for(request.headers()),
         subscriber: None,
         grant,
         request: request.extensions().get().cloned(),
@@ -206,6 +214,7 @@ async fn handle(
         Err(refusal) => return *refusal,
     };
     let is_minimal = prefers_minimal(request.headers());
+    let forwarded_for = forwarded_for(request.headers());
     let asked = request.extensions().get::<RequestId>().cloned();
     let is_merged = request.headers().contains_key(MERGED_HEADER);
     let body = match read_body(&rpc, request).await {
@@ -217,6 +226,7 @@ async fn handle(
         request: asked,
         is_minimal,
         client,
+        forwarded_for,
         subscriber: None,
         grant,
     };

@@ -14,12 +14,14 @@ mod content;
 pub mod counters;
 mod decoded;
 pub mod dropped;
+mod heavy_senders;
 pub mod interrupted;
 pub mod journal;
 pub mod limits;
 pub mod pool;
 mod queue;
 mod recent;
+mod reserve;
 mod room;
 /// A small chain for tests, shared with those of `axolotl-chain`.
 #[cfg(test)]
@@ -52,6 +54,7 @@ pub use interrupted::{Interrupted, Standing};
 pub use journal::{JournalFailure, JournalOptions, Recovered};
 pub use limits::{Origin, SenderState, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
+pub use reserve::Client;
 pub use waiting::{WaitReason, WaitingPage};
 
 use best::lock;
@@ -127,10 +130,13 @@ impl TxPool {
     ///
     /// # Errors
     /// [`TxPoolError::Full`].
-    pub fn check_room(&self, raw: &[u8]) -> Result<(), TxPoolError> {
-        if lock(&self.pool).room().is_open() {
+    pub fn check_room(&self, raw: &[u8], client: Option<Client>) -> Result<(), TxPoolError> {
+        let pool = lock(&self.pool);
+        if pool.room().is_open() || client.is_some_and(|client| pool.has_reserve_for(client, false))
+        {
             return Ok(());
         }
+        drop(pool);
         self.check_priority(raw)
     }
 
@@ -248,7 +254,7 @@ impl TxPool {
             return Err(TxPoolError::AlreadyKnown);
         }
         self.check(&tx)?;
-        if origin == Origin::Local
+        if matches!(origin, Origin::Local | Origin::Client(_))
             && let Some(journal) = &self.journal
         {
             journal.check()?;
@@ -328,6 +334,11 @@ impl TxPool {
             journal.push_interrupted(noted);
         }
         true
+    }
+
+    /// Records that a transaction gets a block of its own, whichever node found it heavy: see [`Pool::bound_sender_of`].
+    pub fn bound_sender_of(&self, hash: &B256) {
+        lock(&self.pool).bound_sender_of(hash);
     }
 
     /// Removes a transaction from the pool, and refuses it until its nonce is used or its hash is

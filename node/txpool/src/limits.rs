@@ -4,7 +4,7 @@ use alloy_primitives::U256;
 use axolotl_common::limits::DEFAULT_GAS_LIMIT;
 use axolotl_ledger::{Role, Transaction, TransactionError};
 
-use super::journal::JournalFailure;
+use super::{journal::JournalFailure, reserve::Client};
 
 /// Bounds of the pool. Each names what happens beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,8 +66,10 @@ impl Default for TxPoolLimits {
 /// Source of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A client of this node.
+    /// A client of this node whose address is unknown.
     Local,
+    /// A client of this node, which may use the reserve of its address.
+    Client(Client),
     /// Another node.
     Peer,
     /// This node's journal: it was in the pool before. Followers of the pool are not notified again, and

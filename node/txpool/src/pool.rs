@@ -27,10 +27,12 @@ use super::{
     backlog::Backlog,
     content::{Added, PoolStats, PoolWork, SenderContent},
     dropped::{DropReason, DroppedSet},
+    heavy_senders::HeavySenders,
     interrupted::{Interrupted, InterruptedSet, Standing},
     limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
+    reserve::{Client, Reserve},
     throughput::Throughput,
     waiting::{self, WaitingPage},
 };
@@ -54,6 +56,8 @@ pub struct Pool {
     /// Places for clients at the current gas limit.
     places: usize,
     throughput: Throughput,
+    reserve: Reserve,
+    heavy_senders: HeavySenders,
     /// Base fee that the indexes are ordered by.
     base_fee: u64,
     /// Counts how often the indexes were rebuilt.
@@ -87,6 +91,8 @@ impl Pool {
             limits,
             places: limits.for_clients(),
             throughput: Throughput::default(),
+            reserve: Reserve::default(),
+            heavy_senders: HeavySenders::default(),
             base_fee,
             generation: 0,
             seq: 0,
@@ -279,7 +285,7 @@ impl Pool {
         if cost > balance {
             return Err(TxPoolError::InsufficientFunds { balance, cost });
         }
-        self.check_place(&tx, origin, state)?;
+        let reserved_for = self.check_place(&tx, origin, state)?;
         let before = known.map_or(next, |queue| queue.ready);
         // `state` may be older than the last block, which then held the transactions before this one.
         let may_be_next = known.is_none() && nonce > next;
@@ -302,6 +308,9 @@ impl Pool {
                 return Err(TxPoolError::Full);
             }
         };
+        if let Some(client) = reserved_for {
+            self.reserve.take(client, hash);
+        }
         if may_be_next {
             self.suspect(sender);
         }
@@ -329,11 +338,17 @@ impl Pool {
         })
     }
 
-    /// Checks a transaction against the others of its sender, and against the room for clients.
+    /// Checks a transaction against the others of its sender, and against the room for clients. Returns its client if it needs
+    /// the reserve.
     ///
     /// Queued transactions never count against an executable one: they wait for it, so the account would be locked.
     /// `max_nonce_gap` still bounds what a sender holds.
-    fn check_place(&self, tx: &Tx, origin: Origin, state: SenderState) -> Result<(), TxPoolError> {
+    fn check_place(
+        &self,
+        tx: &Tx,
+        origin: Origin,
+        state: SenderState,
+    ) -> Result<Option<Client>, TxPoolError> {
         let empty = Queue {
             ready: state.nonce,
             ..Queue::default()
@@ -375,7 +390,7 @@ impl Pool {
         }
         let closes_gap = !is_behind_gap && queue.txs.contains_key(&tx.nonce().saturating_add(1));
         if old.is_some() || closes_gap {
-            return Ok(());
+            return Ok(None);
         }
         let count = match is_behind_gap {
             true => queue.txs.len(),
@@ -385,8 +400,9 @@ impl Pool {
             return Err(TxPoolError::SenderLimit(count));
         }
         match origin {
-            Origin::Local => self.room().check(tx.fee_caps(), count, is_behind_gap),
-            Origin::Peer | Origin::Returned => Ok(()),
+            Origin::Local => self.place_for(tx, None, count, is_behind_gap),
+            Origin::Client(client) => self.place_for(tx, Some(client), count, is_behind_gap),
+            Origin::Peer | Origin::Returned => Ok(None),
         }
     }
 
@@ -545,6 +561,7 @@ impl Pool {
         if base_fee.abs_diff(self.base_fee) > self.base_fee / 4 {
             self.rekey(base_fee);
         }
+        self.free_places();
         let heads = self.heads_after(None, usize::MAX).map(|(_, pooled)| pooled);
         self.backlog = self.backlog.after(txs, heads, self.seq, base_fee);
     }
@@ -567,12 +584,21 @@ impl Pool {
             self.refresh(&sender, state(sender));
         }
         self.suspects.clear();
+        self.free_places();
         self.rekey(base_fee);
     }
 
     /// Marks a pooled transaction as heavy. `None` when it is not in the pool.
     pub fn mark_heavy(&mut self, hash: &B256) -> Option<Interrupted> {
+        self.bound_sender_of(hash);
         self.note(hash, Standing::Heavy)
+    }
+
+    /// Applies the bound for heavy transactions to the sender of a pooled one.
+    pub fn bound_sender_of(&mut self, hash: &B256) {
+        if let Some(&(sender, nonce)) = self.by_hash.get(hash) {
+            self.heavy_senders.insert(sender, nonce);
+        }
     }
 
     /// Returns the executable heavy transaction that has waited longest, and moves it to the back: one whose block keeps failing

@@ -3,7 +3,8 @@
 //! A node that accepted until its pool was full would accept what other nodes have no place for any more: their pools are
 //! as full. So clients have a part of the places ([`TxPoolLimits::for_clients`](super::TxPoolLimits)). Once half of them are
 //! taken, nothing behind a missing nonce is accepted, and from each sender its share only; once all are, only what
-//! pays more than the cheapest. Under a lasting backlog the places shrink to [what blocks take](crate::throughput).
+//! pays more than the cheapest. The shares leave one free for the next sender, and the [reserve](crate::reserve) is for the next
+//! client address. Under a lasting backlog the places shrink to [what blocks take](crate::throughput).
 //!
 //! Transactions behind a missing nonce have as many places again. Without that bound, clients that send on after a refusal
 //! fill the pool with them. Each that is evicted then leaves another gap, until hardly a sender has an executable transaction.
@@ -11,6 +12,9 @@
 use axolotl_ledger::transaction::FeeCaps;
 
 use super::{limits::TxPoolError, queue::price_of};
+
+/// Transactions up to which a sender may use the reserve, however small many senders make its share.
+const MIN_RESERVE_SHARE: usize = 128;
 
 /// How full a pool is, as clients find it.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +47,16 @@ impl Room {
         self.cheapest.is_none_or(|cheapest| cheapest < price)
     }
 
+    fn share(&self) -> usize {
+        self.places / (self.senders + 1)
+    }
+
+    /// Returns whether a sender with `count` transactions in the pool may use the reserve. One that floods would use it up for
+    /// the other senders at its address.
+    pub(super) fn may_use_reserve(&self, count: usize) -> bool {
+        count < self.share().max(MIN_RESERVE_SHARE.min(self.places / 2))
+    }
+
     /// Checks whether a transaction with a new nonce is accepted from a sender that has `count` others in the pool.
     ///
     /// # Errors
@@ -62,8 +76,7 @@ impl Room {
         if is_behind_gap || !(self.is_open() || self.is_outbid_by(fees)) {
             return Err(TxPoolError::Full);
         }
-        let share = self.places / self.senders.max(1);
-        if count > 0 && count >= share {
+        if count > 0 && count >= self.share() {
             return Err(TxPoolError::Full);
         }
         Ok(())

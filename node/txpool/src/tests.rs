@@ -251,17 +251,19 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     let pool = txpool(limits(32));
     let client = |from, nonce, tip: u128| {
         let tx = tx(from, nonce, 9 * GWEI, tip * GWEI);
-        pool.check_room(tx.raw())?;
+        pool.check_room(tx.raw(), None)?;
         pool.add(tx, Origin::Local, rich(0)).map(drop)
     };
     // Until half of them are taken, everything is.
     client(0, 0, 1).unwrap();
     client(0, 9, 1).unwrap();
-    (1..5).for_each(|nonce| client(0, nonce, 1).unwrap());
-    // Then nothing behind a gap, and a share for each sender.
+    (1..4).for_each(|nonce| client(0, nonce, 1).unwrap());
+    // Then nothing behind a gap, and a share for each sender, which leaves one for the next.
+    assert_eq!(client(0, 4, 1), Err(TxPoolError::Full));
     assert_eq!(client(1, 1, 1), Err(TxPoolError::Full));
     client(1, 0, 1).unwrap();
-    assert_eq!(client(0, 5, 1), Err(TxPoolError::Full));
+    client(1, 1, 1).unwrap();
+    assert_eq!(client(1, 2, 1), Err(TxPoolError::Full));
     client(2, 0, 1).unwrap();
     client(3, 0, 1).unwrap();
     // Then only what pays more; what the pool has is refused for that reason.
@@ -277,8 +279,8 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     add(&pool, &tx(5, 1, 9 * GWEI, GWEI)).unwrap();
     add(&pool, &tx(5, 0, 9 * GWEI, GWEI)).unwrap();
     // A block makes room again.
-    let mined: Vec<Tx> = (0..5).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
-    pool.on_block(&mined, &|_| rich(5), BASE_FEE);
+    let mined: Vec<Tx> = (0..4).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
+    pool.on_block(&mined, &|_| rich(4), BASE_FEE);
     client(6, 0, 1).unwrap();
 }
 
@@ -290,13 +292,13 @@ fn a_pool_without_room_admits_what_closes_a_gap() {
         add(&pool, &cheap(from, 0)).unwrap();
     }
     let (closing, other) = (cheap(8, 0), cheap(9, 0));
-    assert_eq!(pool.check_room(closing.raw()), Err(TxPoolError::Full));
+    assert_eq!(pool.check_room(closing.raw(), None), Err(TxPoolError::Full));
     add(&pool, &cheap(8, 1)).unwrap();
-    pool.check_room(closing.raw()).unwrap();
+    pool.check_room(closing.raw(), None).unwrap();
     let local = |tx: &Tx| pool.add(tx.clone(), Origin::Local, rich(0));
     assert_eq!(local(&other), Err(TxPoolError::Full));
     assert_eq!(local(&closing).unwrap().promoted.len(), 2);
-    assert_eq!(pool.check_room(other.raw()), Err(TxPoolError::Full));
+    assert_eq!(pool.check_room(other.raw(), None), Err(TxPoolError::Full));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use axolotl_common::limits::BURST;
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
+use axolotl_txpool::{Client, JournalFailure, Origin, SenderState, TxPoolError};
 use serde_json::value::RawValue;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -88,7 +88,7 @@ pub(crate) async fn accept_all(
     let mut deadline: Option<Instant> = None;
     for raw in raws {
         // Before a thread is woken for it, and before its signature is checked.
-        let room = rpc.context.txpool.check_room(&raw);
+        let room = rpc.context.txpool.check_room(&raw, client_of(rpc));
         if room.is_ok() {
             let (call, span) = (rpc.clone(), tracing::Span::current());
             // None after the first miss, or a later nonce could outlast an earlier one.
@@ -110,7 +110,12 @@ pub(crate) async fn accept_all(
         rooms.push(room);
     }
     let admitted = if group.iter().all(|one| one.raw.len() <= GROUPED_BYTES_MAX) {
-        let admitted = rpc.admissions.run(rpc.caller.client, group).await;
+        // Forwarded transactions share one turn, so that they wait neither behind their gateway's flood nor win more turns.
+        let turn = rpc
+            .caller
+            .client
+            .filter(|_| rpc.caller.forwarded_for.is_none());
+        let admitted = rpc.admissions.run(turn, group).await;
         admitted.map_err(RpcError::internal)?
     } else {
         rpc.read(|_| Ok(admit(group))).await?
@@ -137,7 +142,7 @@ pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
             .is_some_and(|deadline| deadline <= Instant::now())
         {
             true => call.context.txpool.check_priority(raw),
-            false => call.context.txpool.check_room(raw),
+            false => call.context.txpool.check_room(raw, client_of(call)),
         };
         room.map_err(|error| declined(&error))?;
         call.call_deadline.check()?;
@@ -183,7 +188,8 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         }
     }
     let sender = sender_state(rpc, &*state, tx.sender(), account)?;
-    match txpool.add(Arc::clone(&tx), Origin::Local, sender) {
+    let origin = client_of(rpc).map_or(Origin::Local, Origin::Client);
+    match txpool.add(Arc::clone(&tx), origin, sender) {
         Ok(added) => {
             // The transaction is accepted; if this fails, the next block does the same.
             if !added.executable
@@ -201,6 +207,13 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         Err(TxPoolError::Invalid(error)) => Err(refused(error)),
         Err(error) => Err(declined(&error)),
     }
+}
+
+fn client_of(rpc: &RpcCall) -> Option<Client> {
+    Some(Client {
+        address: rpc.caller.client?,
+        forwarded_for: rpc.caller.forwarded_for,
+    })
 }
 
 fn sender_state(

@@ -9,8 +9,9 @@ use axolotl_ledger::Tx;
 use super::Pool;
 use crate::{
     dropped::DropReason,
-    limits::{Origin, SenderState},
+    limits::{Origin, SenderState, TxPoolError},
     queue::{Pooled, Rank, TailKey, price},
+    reserve::Client,
     room::Room,
 };
 
@@ -64,6 +65,40 @@ impl Pool {
             cheapest: self.tails.range(first..).next().map(|tail| tail.price),
             base_fee: self.base_fee,
         }
+    }
+
+    /// Returns whether the reserve, which is half as large as the room, has a place for a client.
+    pub(crate) fn has_reserve_for(&self, client: Client, is_behind_gap: bool) -> bool {
+        self.reserve
+            .has_place(self.places / 2, client, is_behind_gap)
+    }
+
+    /// Finds a place for a client's transaction whose sender has `count` others. Returns the client if it is in the reserve.
+    pub(super) fn place_for(
+        &self,
+        tx: &Tx,
+        client: Option<Client>,
+        count: usize,
+        is_behind_gap: bool,
+    ) -> Result<Option<Client>, TxPoolError> {
+        if self.heavy_senders.is_at_bound(&tx.sender(), count) {
+            return Err(TxPoolError::Full);
+        }
+        let room = self.room();
+        let Err(full) = room.check(tx.fee_caps(), count, is_behind_gap) else {
+            return Ok(None);
+        };
+        let fits = |client: &Client| {
+            room.may_use_reserve(count) && self.has_reserve_for(*client, is_behind_gap)
+        };
+        client.filter(fits).map(Some).ok_or(full)
+    }
+
+    /// Releases what transactions held that have left the pool.
+    pub(super) fn free_places(&mut self) {
+        self.reserve.retain(|hash| self.by_hash.contains_key(hash));
+        let next_nonce = |sender: &Address| Some(self.senders.get(sender)?.state.nonce);
+        self.heavy_senders.retain(next_nonce);
     }
 
     /// Evicts transactions that rank lower or pay less than the new one, which is already in the pool, until the

@@ -1,5 +1,7 @@
 //! A burst needs no retry. Overload causes refusals, but no failover and no loss.
 
+mod fairness;
+
 use std::time::Duration;
 
 use alloy_primitives::U256;

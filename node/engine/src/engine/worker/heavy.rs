@@ -64,6 +64,7 @@ impl HeavyBuilder {
         control: &Control,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let hash = tx.hash();
+        txpool.bound_sender_of(&hash);
         let limit = HeavyLimit {
             control,
             deadline: Instant::now() + self.timeout,

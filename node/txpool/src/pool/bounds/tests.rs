@@ -3,6 +3,7 @@ use axolotl_common::limits::DEFAULT_GAS_LIMIT;
 use super::*;
 use crate::{
     Added, TxPoolError, TxPoolLimits,
+    heavy_senders::HEAVY_PLACES,
     test_chain::GWEI,
     tests::{BASE_FEE, limits, rich, tx},
 };
@@ -89,5 +90,81 @@ fn the_room_follows_the_gas_limit_within_the_memory() {
         );
         fixed.follow_gas_limit(gas_limit);
         assert_eq!(fixed.room().places, 4);
+    }
+}
+
+fn at(address: u8) -> Origin {
+    Origin::Client(Client {
+        address: [10, 0, 0, address].into(),
+        forwarded_for: None,
+    })
+}
+
+/// A pool with 64 places for clients, and 32 in reserve.
+fn roomy() -> Pool {
+    let limits = TxPoolLimits {
+        max_per_sender: 256,
+        max_nonce_gap: 256,
+        ..limits(256)
+    };
+    Pool::new(limits, BASE_FEE)
+}
+
+/// Sends a sender's nonces from `first` until one is refused, and returns how many were accepted.
+fn fill(pool: &mut Pool, origin: Origin, from: u8, first: u64) -> usize {
+    let accepted = |nonce: &u64| add(pool, origin, from, *nonce).is_ok();
+    (first..).take_while(accepted).count()
+}
+
+#[test]
+fn a_flood_at_one_price_shuts_out_no_other_address() {
+    for senders in [1, 2, 7, 200] {
+        let mut pool = roomy();
+        let flooded: usize = (0..senders)
+            .map(|from| fill(&mut pool, at(1), from, 0))
+            .sum();
+        assert!(flooded <= 64 + 32, "{senders} senders: {flooded}");
+        let got = fill(&mut pool, at(2), 250, 0);
+        assert!(got >= 5, "{senders} senders: {got}");
+        assert_eq!(pool.len(), flooded + got, "nothing is evicted");
+
+        // A block takes those and nothing of the flood.
+        let mined: Vec<Tx> = (0..got as u64).map(|nonce| transfer(250, nonce)).collect();
+        pool.on_block(&mined, &|_| rich(got as u64), BASE_FEE);
+        assert_eq!(fill(&mut pool, at(2), 251, 0), got, "{senders} senders");
+    }
+}
+
+#[test]
+fn senders_above_their_share_leave_the_reserve_to_others_at_their_address() {
+    let mut pool = roomy();
+    for (from, nonce) in (0..2).flat_map(|from| (0..40).map(move |nonce| (from, nonce))) {
+        add(&mut pool, Origin::Peer, from, nonce).unwrap();
+    }
+    assert_eq!(fill(&mut pool, at(1), 0, 40), 0);
+    assert_eq!(fill(&mut pool, at(1), 2, 0), 7);
+}
+
+#[test]
+fn senders_of_heavy_transactions_share_a_small_bound() {
+    let mut pool = Pool::new(TxPoolLimits::default(), BASE_FEE);
+    for from in 0..2 {
+        add(&mut pool, at(1), from, 0).unwrap();
+    }
+    // This node found one heavy, and a leader the other.
+    pool.mark_heavy(&transfer(0, 0).hash());
+    pool.bound_sender_of(&transfer(1, 0).hash());
+    let share = HEAVY_PLACES / 2;
+    for from in 0..2 {
+        assert_eq!(fill(&mut pool, at(1), from, 1), share - 1);
+    }
+    add(&mut pool, Origin::Peer, 1, share as u64).unwrap();
+
+    // The bound outlasts the heavy transaction, and ends with an ordinary one.
+    pool.on_block(&[transfer(0, 0)], &|_| rich(1), BASE_FEE);
+    assert_eq!(fill(&mut pool, at(1), 0, share as u64), 1);
+    pool.on_block(&[transfer(0, 1)], &|_| rich(2), BASE_FEE);
+    for nonce in share + 1..2 * HEAVY_PLACES {
+        add(&mut pool, at(1), 0, nonce as u64).unwrap();
     }
 }

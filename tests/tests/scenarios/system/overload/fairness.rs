@@ -1,0 +1,129 @@
+//! On a gas-free chain, a flood from one address shuts out no other.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use alloy_consensus::TxEip1559;
+use alloy_primitives::{Address, U256};
+use anyhow::{bail, ensure};
+use axolotl_client::{
+    accounts::{Account, Fees},
+    json_rpc::{JsonRpc, RpcError},
+};
+use axolotl_tests::{Cluster, Timers, wait};
+use serde_json::{Value, json};
+
+use super::DEADLINE;
+
+const FREE: Fees = Fees { max_fee: 0, tip: 0 };
+const OTHER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+const SEND: &str = "eth_sendRawTransaction";
+const BATCH: usize = 200;
+/// Has code that loops until its gas is used up: JUMPDEST PUSH0 JUMP.
+const SPINNER: Address = Address::repeat_byte(0x51);
+/// Gas of each call of it. Blocks then take fewer than two cores can admit, so the pool stays full.
+const SPIN_GAS: u64 = 500_000;
+
+/// Sends batches for ever, each from `accounts` in turn, or with a new account for each transaction if there are none.
+async fn flood(
+    target: &JsonRpc,
+    accounts: &[Account],
+    refused: &AtomicUsize,
+) -> anyhow::Result<()> {
+    let chain_id = target.chain_id().await?;
+    let spin = |account: &Account, nonce| {
+        let call = TxEip1559 {
+            chain_id,
+            nonce,
+            gas_limit: SPIN_GAS,
+            to: SPINNER.into(),
+            ..TxEip1559::default()
+        };
+        json!([account.sign(call).raw])
+    };
+    let (mut nonces, mut turn) = (vec![0; accounts.len()], 0);
+    loop {
+        let sender = turn % accounts.len().max(1);
+        let sign = |step| match accounts.get(sender) {
+            Some(account) => spin(account, nonces[sender] + step),
+            None => spin(&Account::random(), 0),
+        };
+        let calls: Vec<Value> = (0..BATCH as u64).map(sign).collect();
+        let answers = target.batch(SEND, &calls).await?;
+        refused.fetch_add(
+            answers.iter().filter(|answer| is_full(answer)).count(),
+            Relaxed,
+        );
+        if let Some(nonce) = nonces.get_mut(sender) {
+            *nonce += answers.iter().take_while(|answer| !is_full(answer)).count() as u64;
+        }
+        turn += 1;
+    }
+}
+
+fn is_full(answer: &Result<Value, RpcError>) -> bool {
+    matches!(answer, Err(RpcError::Refused { reason: Some(reason), .. }) if reason == "full")
+}
+
+/// Sends a hundred transfers from another address while the flood is refused. Returns their sender.
+async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<Account> {
+    let http = axolotl_service::http_client::builder()
+        .no_proxy()
+        .local_address(OTHER_ADDRESS);
+    let target = JsonRpc::over(http.build()?, url)?;
+    let (account, chain_id) = (Account::random(), target.chain_id().await?);
+    for tens in 0..10 {
+        let before = refused.load(Relaxed);
+        wait::until("the flood to be refused", DEADLINE, async || {
+            ensure!(refused.load(Relaxed) > before + 2 * BATCH, "not yet");
+            Ok(())
+        })
+        .await?;
+        for nonce in 10 * tens..10 * (tens + 1) {
+            let signed = account.transfer(chain_id, nonce, account.address(), U256::ZERO, FREE);
+            target.send_raw(&signed.raw).await?;
+        }
+    }
+    Ok(account)
+}
+
+async fn others_get_in(accounts: &[Account], through_gateway: bool) -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_with_template(1, Timers::Production, |template| {
+        template["axolotl"] = json!({ "baseFeeFloor": 0, "timing": { "minBlockIntervalMs": 250 } });
+        template["alloc"][SPINNER.to_string()] = json!({ "balance": "0x0", "code": "0x5b5f56" });
+    })
+    .await?;
+    let url = match through_gateway {
+        true => cluster.start_gateway().await?.url().to_owned(),
+        false => cluster.rpc("node1")?.url().to_owned(),
+    };
+    let (target, refused) = (JsonRpc::new(&url, DEADLINE)?, AtomicUsize::new(0));
+    let account = tokio::select! {
+        ended = flood(&target, accounts, &refused) => bail!("the flood ended: {ended:?}"),
+        account = newcomer(&url, &refused) => account?,
+    };
+    wait::until("the transfers to be mined", DEADLINE, async || {
+        let mined = target.nonce(account.address()).await?;
+        ensure!(mined == 100, "{mined} of 100");
+        Ok(())
+    })
+    .await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
+    others_get_in(&[Account::random(), Account::random()], true).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn countless_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
+    others_get_in(&[], true).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn countless_accounts_at_a_node_shut_out_no_other_address() -> anyhow::Result<()> {
+    others_get_in(&[], false).await
+}
