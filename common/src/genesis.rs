@@ -309,6 +309,10 @@ pub struct AxolotlGenesis {
     /// Whether the authority signs the short form of records and directives. Releases before 0.6 refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub short_signatures: bool,
+    /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain depends on it. Releases before
+    /// 0.6 refuse a genesis with this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub compact_storage: bool,
     /// Largest contract that can be deployed, bytes; init code may be twice as long. By default 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_code_bytes: Option<u64>,

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, OpenOptions},
+    ops::Range,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
@@ -104,21 +105,45 @@ pub fn lose_tail(path: &Path, bytes: u64) -> anyhow::Result<()> {
     Ok(file.set_len(length)?)
 }
 
-/// Cuts a node's block log off before the first block at or above a height. docs/protocol.md has the format.
+/// Cuts a node's block log off before the first block at or above a height.
 ///
 /// # Errors
 /// When a file operation fails.
 pub fn lose_blocks(data: &Path, first: u64) -> anyhow::Result<()> {
-    const SEGMENT_HEADER: usize = 32;
-    const FRAME: usize = 20;
-    const BLOCK: u8 = 2;
     let path = segment(data, "blocks");
-    let (bytes, mut at) = (fs::read(&path)?, SEGMENT_HEADER);
-    while let Some(record) = bytes.get(at..at + FRAME + 9) {
-        if record[FRAME] == BLOCK && u64::from_le_bytes(record[FRAME + 1..].try_into()?) >= first {
-            return Ok(fs::write(&path, &bytes[..at])?);
-        }
-        at += FRAME + u32::from_le_bytes(record[8..12].try_into()?) as usize;
+    let bytes = fs::read(&path)?;
+    if let Some(record) = find_block(&bytes, |height| height >= first) {
+        fs::write(&path, &bytes[..record.start])?;
     }
     Ok(())
+}
+
+/// Flips a bit in the middle of a block's record.
+///
+/// # Errors
+/// When the newest segment of the node's block log does not hold the block.
+pub fn flip_block(data: &Path, height: u64) -> anyhow::Result<()> {
+    let path = segment(data, "blocks");
+    let mut bytes = fs::read(&path)?;
+    let record = find_block(&bytes, |found| found == height)
+        .with_context(|| format!("{} lacks block {height}", path.display()))?;
+    bytes[record.start + record.len() / 2] ^= 4;
+    Ok(fs::write(path, bytes)?)
+}
+
+/// Returns where the first record of a wanted height lies in a segment. docs/protocol.md has the format.
+fn find_block(segment: &[u8], is_wanted: impl Fn(u64) -> bool) -> Option<Range<usize>> {
+    const SEGMENT_HEADER: usize = 32;
+    const FRAME: usize = 20;
+    const BLOCK_VERSIONS: [u8; 2] = [2, 3];
+    let mut at = SEGMENT_HEADER;
+    loop {
+        let record = segment.get(at..at + FRAME + 9)?;
+        let end = at + FRAME + u32::from_le_bytes(*record[8..].first_chunk()?) as usize;
+        let height = u64::from_le_bytes(*record.last_chunk()?);
+        if BLOCK_VERSIONS.contains(&record[FRAME]) && is_wanted(height) {
+            return Some(at..end);
+        }
+        at = end;
+    }
 }

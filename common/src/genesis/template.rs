@@ -143,6 +143,13 @@ impl GenesisTemplate {
         self
     }
 
+    /// Returns the template with compact storage, unless it names that field itself.
+    #[must_use]
+    pub fn preferring_compact_storage(mut self) -> Self {
+        self.axolotl.entry("compactStorage").or_insert(true.into());
+        self
+    }
+
     /// Returns its `alloc` object, unless the accounts are in a file.
     pub fn alloc_mut(&mut self) -> Option<&mut Map<String, Value>> {
         self.document.get_mut("alloc")?.as_object_mut()

@@ -297,17 +297,18 @@ impl Layers {
         drop(old);
     }
 
-    pub(super) fn transaction(&self, hash: &B256) -> Result<Option<(u64, u32)>, StoreError> {
+    /// See [`Base::possible_places`].
+    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<TxPlace>, StoreError> {
         let inner = self.read();
         if let Some(found) = inner
             .layers()
             .find_map(|layer| layer.transactions.get(hash))
         {
-            return Ok(Some(*found));
+            return Ok(vec![*found]);
         }
         let base = Arc::clone(inner.base());
         drop(inner);
-        base.transaction(hash)
+        base.possible_places(hash)
     }
 
     pub(super) fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {

@@ -45,10 +45,12 @@ mod epochs;
 mod error;
 mod feed;
 mod follow;
+mod format;
 mod history;
 mod layers;
 mod lineage;
 mod logs;
+mod lookup;
 mod metrics;
 mod open;
 mod priority;
@@ -109,6 +111,7 @@ pub use feed::{BlockFeed, BlockResults, Frame};
 pub use follow::{EpochSurvey, FollowFault};
 pub use history::{History, Holdings, Position, ReplayError};
 pub use lineage::{Lineage, TrustedBlock};
+pub use lookup::TransactionLookup;
 pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
 pub use prune::MIN_BLOCKS;
@@ -453,17 +456,6 @@ impl Chain {
         }
         let height = self.inner.layers.block(hash)?.map(Height);
         Ok(height.filter(|height| *height <= self.head().height()))
-    }
-
-    /// Height and index of the transaction with this hash.
-    ///
-    /// # Errors
-    /// When the store fails.
-    pub fn transaction(&self, hash: &B256) -> Result<Option<(Height, usize)>, StorageError> {
-        let place = self.inner.layers.transaction(hash)?;
-        Ok(place
-            .map(|(height, index)| (Height(height), index as usize))
-            .filter(|(height, _)| *height <= self.head().height()))
     }
 
     /// Returns the forks that the chain follows and activates, as seen from the block above the head.

@@ -249,6 +249,7 @@ fn open_over(
         metrics: ChainMetrics::default(),
         genesis: Arc::new(genesis_block(spec)),
     };
+    inner.follow_format()?;
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
@@ -431,6 +432,7 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
         drop(tip_moves);
         // The log was synced when it was opened.
         take_up_records(inner)?;
+        inner.follow_format()?;
         let size = inner.layers.size();
         if size.bytes >= inner.overlay_bytes() || size.blocks >= inner.options.checkpoint_blocks {
             inner.checkpoint_now()?;

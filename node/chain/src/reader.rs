@@ -130,6 +130,19 @@ impl BlockReader {
         }
     }
 
+    /// Returns the hash of the transaction at an index, without recovering its sender.
+    pub(super) fn transaction_hash(&self, index: usize) -> Result<Option<B256>, StorageError> {
+        match &self.0 {
+            BlockForm::Decoded(stored) => {
+                Ok(stored.block.transactions.get(index).map(|tx| tx.hash()))
+            }
+            BlockForm::Encoded(block) => {
+                let all = block.noted(transactions_in(&block.record))?;
+                Ok(all.get(index).map(keccak256))
+            }
+        }
+    }
+
     /// Returns the receipt at an index, and the number of logs before it in the block.
     ///
     /// # Errors

@@ -1,3 +1,4 @@
+mod compact;
 pub(crate) mod crash;
 mod history;
 mod joining;
@@ -36,6 +37,15 @@ fn segment(dir: &Path) -> PathBuf {
     dir.join("blocks").join(format!("{:020}.log", 0))
 }
 
+/// Returns the height and the index of a transaction in a block that the chain holds.
+fn place_of(chain: &Chain, hash: &B256) -> Result<Option<(Height, usize)>, StorageError> {
+    Ok(match chain.transaction(hash)? {
+        TransactionLookup::Found(block, index) => Some((Height(block.header().number), index)),
+        TransactionLookup::NotHeld(height) => panic!("block {height} is not held"),
+        TransactionLookup::Unknown => None,
+    })
+}
+
 /// Everything that a reader sees of a chain.
 pub(crate) fn view(chain: &Chain) -> Vec<String> {
     let head = chain.head();
@@ -44,7 +54,7 @@ pub(crate) fn view(chain: &Chain) -> Vec<String> {
         let stored = chain.block(Height(height)).unwrap().unwrap();
         assert_eq!(chain.height_of(&stored.hash).unwrap(), Some(Height(height)));
         for (index, tx) in stored.block.transactions.iter().enumerate() {
-            let place = chain.transaction(&tx.hash()).unwrap();
+            let place = place_of(chain, &tx.hash()).unwrap();
             assert_eq!(place, Some((Height(height), index)));
             assert_eq!(stored.receipts.len(), stored.block.transactions.len());
         }
@@ -109,7 +119,7 @@ fn nothing_is_visible_before_it_is_published() {
     assert_eq!(chain.head().header.number, 3);
     assert!(!heads.has_changed().unwrap());
     assert!(chain.block(Height(4)).unwrap().is_none());
-    assert_eq!(chain.transaction(&block_txs(4)[0].hash()).unwrap(), None);
+    assert_eq!(place_of(&chain, &block_txs(4)[0].hash()).unwrap(), None);
     assert_eq!(chain.height_of(&chain.tip().hash).unwrap(), None);
     assert!(chain.raw_blocks(Height(4), 10, 1 << 20).unwrap().is_empty());
     assert!(matches!(
@@ -428,7 +438,7 @@ fn readers_never_see_half_a_block() {
                     if height > 0 {
                         let block = chain.block(head.height()).unwrap().unwrap();
                         let hash = block.block.transactions[0].hash();
-                        assert_eq!(chain.transaction(&hash).unwrap(), Some((head.height(), 0)));
+                        assert_eq!(place_of(&chain, &hash).unwrap(), Some((head.height(), 0)));
                     }
                     reads += 1;
                 }

@@ -191,6 +191,7 @@ impl Inner {
             newer
         });
         self.discard_replaced_state()?;
+        self.follow_format()?;
         self.checkpoint_if_due()
     }
 

@@ -13,7 +13,6 @@ use axolotl_jsonrpc::{
     methods::{FilterCall, routing},
     subscriptions::unsubscribe,
 };
-use serde_json::Value;
 
 use super::{
     Answer, by_address,
@@ -187,16 +186,10 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "eth_getRawTransactionByHash" => raw_transaction(rpc, params).await,
         "eth_getTransactionReceipt" => {
-            // Clients poll for it: a missing receipt is answered without reading a block.
-            match rpc.find_transaction(&one_hash(params)?)? {
-                Some((height, index)) => match blocks::receipt_at_hand(rpc, height, index) {
-                    Some(answer) => answer,
-                    None => {
-                        rpc.read(move |rpc| blocks::receipt(rpc, height, index))
-                            .await
-                    }
-                },
-                None => rpc.json(&Value::Null),
+            let hash = one_hash(params)?;
+            match blocks::receipt_at_hand(rpc, &hash)? {
+                Some(answer) => Ok(answer),
+                None => rpc.read(move |rpc| blocks::receipt(rpc, &hash)).await,
             }
         }
 

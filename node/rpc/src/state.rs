@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256};
-use axolotl_chain::{BlockReader, Chain, StateUnavailable, StorageError, StoredBlock};
+use axolotl_chain::{
+    BlockReader, Chain, StateUnavailable, StorageError, StoredBlock, TransactionLookup,
+};
 use axolotl_common::{CommitCertificate, Height};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
@@ -176,25 +178,62 @@ impl Rpc {
         }
     }
 
-    /// Block and place of a transaction that is final.
-    pub(super) fn final_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
-        let found = self.chain().transaction(hash).map_err(RpcError::internal)?;
+    /// Returns the heights and indexes at which a final transaction may be, without reading a block.
+    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
+        let mut places = self
+            .chain()
+            .possible_places(hash)
+            .map_err(RpcError::internal)?;
         let head = self.head_height();
-        Ok(found
-            .map(|(height, index)| (height.0, index))
-            .filter(|(height, _)| *height <= head))
+        places.retain(|(height, _)| height.0 <= head);
+        Ok(places)
+    }
+
+    /// Returns the block of a final transaction, and its index there.
+    ///
+    /// # Errors
+    /// When it may be in a block that is damaged or was pruned.
+    pub(super) fn final_transaction(
+        &self,
+        hash: &B256,
+    ) -> Result<Option<(BlockReader, usize)>, RpcError> {
+        match self.chain().transaction(hash).map_err(unreadable)? {
+            TransactionLookup::Found(block, index) => {
+                Ok((block.header().number <= self.head_height()).then_some((block, index)))
+            }
+            TransactionLookup::NotHeld(height) => Err(self.not_held(height.0)),
+            TransactionLookup::Unknown => Ok(None),
+        }
     }
 
     /// As [`Self::final_transaction`], for a client that looks a transaction up. `None` means that it waits, or that there is
     /// none.
+    pub(super) fn read_transaction(
+        &self,
+        hash: &B256,
+    ) -> Result<Option<(BlockReader, usize)>, RpcError> {
+        self.unless_indexing(hash, || self.final_transaction(hash))
+    }
+
+    /// As [`Self::read_transaction`], with the height in place of the block.
+    pub(super) fn find_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
+        let found = self.read_transaction(hash)?;
+        Ok(found.map(|(block, index)| (block.header().number, index)))
+    }
+
+    /// Runs the lookup of a transaction.
     ///
     /// # Errors
     /// When the hash is unknown, and may be that of a transaction in a block which this node still fetches. The pool is asked
     /// first, so that a client that polls for a transaction which it sent here never gets this error.
-    pub(super) fn find_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
+    pub(super) fn unless_indexing<T>(
+        &self,
+        hash: &B256,
+        look_up: impl FnOnce() -> Result<Option<T>, RpcError>,
+    ) -> Result<Option<T>, RpcError> {
         // Both read before the lookup: a transaction leaves the pool after its block is there.
         let may_be_missing = self.context.node.lacks_history() && !self.context.txpool.knows(hash);
-        match self.final_transaction(hash)? {
+        match look_up()? {
             None if may_be_missing => {
                 Err(RpcError::server(INDEXING.to_owned()).because(BLOCK_NOT_HELD))
             }

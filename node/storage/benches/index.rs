@@ -59,8 +59,8 @@ fn lookup_us(store: &StateStore, first: u64, is_there: bool) -> f64 {
     let (_, base) = store.base().unwrap();
     let started = Instant::now();
     for n in first..first + LOOKUPS {
-        let found = black_box(base.transaction(&hash(n)).unwrap());
-        assert_eq!(found, is_there.then_some((n, 0)));
+        let found = black_box(base.possible_places(&hash(n)).unwrap());
+        assert_eq!(found.first().copied(), is_there.then_some((n, 0)));
     }
     started.elapsed().as_secs_f64() * 1e6 / LOOKUPS as f64
 }
@@ -70,6 +70,7 @@ fn main() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.redb");
     let store = StateStore::open(&path, CACHE_BYTES, StateHistory::All).unwrap();
+    store.begin_short_index();
     println!(
         "| Entries | bytes written for each | CPU for each | lookup | of a missing hash | file |"
     );

@@ -15,7 +15,10 @@
 //! ```text
 //! version 2 | height 8 | lengths of block, proof, receipts 4 each | the three | senders
 //! ```
+//!
+//! A log may hold such records and [compressed](BlockLog::begin_compressing) ones in any order.
 
+mod compression;
 mod failures;
 mod heights;
 mod marks;
@@ -23,7 +26,10 @@ mod marks;
 use std::{
     io,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use alloy_consensus::Header;
@@ -98,6 +104,9 @@ pub enum RecordFault {
     /// Another program wrote it.
     #[error("the version of the record is unknown")]
     Version,
+    /// The compressed part cannot be read, or has another length than it claims.
+    #[error("the record cannot be decompressed")]
+    Compression,
     /// The lengths in the record do not match its size.
     #[error("the record's lengths are inconsistent")]
     Lengths,
@@ -159,7 +168,11 @@ impl BlockRecord {
     ///
     /// # Errors
     /// When they are none.
-    pub fn parse(payload: Vec<u8>) -> Result<Self, RecordFault> {
+    pub fn parse(stored: Vec<u8>) -> Result<Self, RecordFault> {
+        let payload = match stored.first() {
+            Some(&compression::VERSION) => compression::decompress(&stored)?,
+            _ => stored,
+        };
         let header = payload
             .first_chunk::<PREFIX_BYTES>()
             .ok_or(RecordFault::Short)?;
@@ -236,7 +249,7 @@ impl BlockRecord {
         self.receipts.is_none() && !raw_transactions(self.block()).is_ok_and(|all| all.is_empty())
     }
 
-    /// Bytes of the record.
+    /// Bytes of the record without compression.
     pub fn size(&self) -> usize {
         self.payload.len()
     }
@@ -354,6 +367,7 @@ pub struct BlockLog {
     reader: LogReader,
     index: HeightIndex,
     marks: Marks,
+    compresses: AtomicBool,
 }
 
 impl BlockLog {
@@ -459,7 +473,24 @@ impl BlockLog {
             reader: log.reader(),
             log: Mutex::new(log),
             index,
+            compresses: AtomicBool::new(false),
         })
+    }
+
+    /// Compresses the records that are appended from now on, until the log is closed. Releases up to 0.5 cannot read those.
+    pub fn begin_compressing(&self) {
+        self.compresses.store(true, Ordering::Release);
+    }
+
+    /// Returns whether new records are compressed.
+    pub fn compresses(&self) -> bool {
+        self.compresses.load(Ordering::Acquire)
+    }
+
+    /// Returns the form in which a record is appended.
+    fn stored_form(&self, record: Vec<u8>) -> Vec<u8> {
+        let compressed = self.compresses().then(|| compression::compress(&record));
+        compressed.flatten().unwrap_or(record)
     }
 
     /// Returns what is known about the records beside their content.
@@ -559,10 +590,11 @@ impl BlockLog {
             if !is_kept {
                 continue;
             }
+            let stored = self.stored_form(block.payload);
             let mut log = self.lock();
             if self.index.get(block.height)? == Some(position) {
                 let failed = failures::read(&self.reader, block.height, position)?;
-                let position = log.append(&[&block.payload])?;
+                let position = log.append(&[&stored])?;
                 failures::append(&mut log, block.height, failed.as_deref())?;
                 self.index.set(block.height, position)?;
             }
@@ -621,10 +653,11 @@ impl BlockLog {
         let receipts = receipts.unwrap_or_default();
         let mut parts: Vec<&[u8]> = vec![&prefix, new.block, &proof, &receipts];
         parts.extend(new.senders.iter().map(|sender| sender.as_slice()));
+        let stored = self.stored_form(parts.concat());
         let failed = new.receipts.and_then(axolotl_ledger::failures::encode);
         // Held until the index has the record: a checkpoint may begin right above it.
         let mut log = self.lock();
-        let position = log.append(&parts)?;
+        let position = log.append(&[&stored])?;
         failures::append(&mut log, new.height, failed.as_deref())?;
         Ok(self.index.set(new.height, position)?)
     }

@@ -21,6 +21,7 @@ use axolotl_ledger::{
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
+    data_dir::note_compact,
     state_store::{
         Past, Pending, Reverse, ScrubCursor, StateHistory, StateStore, StoreError, tests as state,
     },
@@ -31,7 +32,8 @@ const SEEDS: u64 = 2_000;
 const HEIGHTS: u64 = 12;
 const RECORDS: [&str; 2] = ["promises", "peers"];
 
-/// Makes the files of a node that ran for some blocks and was stopped. Returns the end of the block log.
+/// Makes the files of a node that ran for some blocks and was stopped; the later blocks are compressed. Returns the end of the
+/// block log.
 fn fill(dir: &Path) -> u64 {
     let mut data = DataDir::open(dir).unwrap();
     data.set_label(NodeId::numbered(7)).unwrap();
@@ -57,6 +59,10 @@ fn fill(dir: &Path) -> u64 {
     )
     .unwrap();
     for height in 1..=HEIGHTS {
+        if height > HEIGHTS / 2 {
+            note_compact(dir).unwrap();
+            blocks.begin_compressing();
+        }
         let vote = [height as u8; 90];
         votes.append(Epoch(0), Height(height), &vote).unwrap();
         votes.sync().unwrap();
@@ -89,6 +95,8 @@ fn fill(dir: &Path) -> u64 {
 const STATE: &str = "state";
 const ACCOUNTS: u64 = 500;
 const LATER_COMMITS: usize = 2;
+/// A transaction in the short index.
+const SHORTENED: B256 = B256::repeat_byte(7);
 const CACHE_BYTES: usize = 64 << 10;
 
 /// Makes a state store with a block of history. While it is open, its file is what a crash would leave.
@@ -102,6 +110,10 @@ fn fill_state(path: &Path) -> StateStore {
     }));
     pending.transactions.insert(B256::ZERO, (1, 0));
     store.commit(&pending, &state::checkpoint(1)).unwrap();
+    store.begin_short_index();
+    let mut later = Pending::default();
+    later.transactions.insert(SHORTENED, (1, 1));
+    store.add_index(&later).unwrap();
     // Later commits reuse pages near the start, so that a file without its end still has all that opening it reads.
     for _ in 0..LATER_COMMITS {
         store
@@ -149,7 +161,9 @@ fn read_store(store: &StateStore) -> Result<Vec<String>, Box<dyn std::error::Err
     for hash in state::pending(ACCOUNTS).diff.code.keys() {
         seen.push(format!("{:?}", base.code(hash)?));
     }
-    seen.push(format!("{:?}", base.transaction(&B256::ZERO)?));
+    for hash in [B256::ZERO, SHORTENED] {
+        seen.push(format!("{:?}", base.possible_places(&hash)?));
+    }
     Ok(seen)
 }
 

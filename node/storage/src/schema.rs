@@ -12,6 +12,7 @@
 //! | `changes` | height | what the block changed: [`Changed`](super::state_store::Changed) |
 //! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | that block and the next ones with such logs |
 //! | `transactions` | hash | height, index |
+//! | `transactions_short` | prefix of the hash, height, index | nothing; takes the new entries of `transactions` in the compact format |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
 //! | `blocks` | hash | height |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
@@ -21,7 +22,7 @@
 //! | `meta` | `transactions_0` and so on | the last key that was moved from that level to the next |
 //! | `meta` | `copy` | how far the copy of another node's state has come; only before the first checkpoint |
 //!
-//! Leaves, branches, history, `transactions` and `blocks` have four smaller levels each, such as `accounts_0` to `accounts_3`, whose
+//! Leaves, branches, history and the indexes by hash have four smaller levels each, such as `accounts_0` to `accounts_3`, whose
 //! entries are newer. There an empty leaf or branch is a removed one, and history below the first block of `changes` has expired.
 //!
 //! The last key part of a history table is big-endian: the first entry above a height is what stood there at that height.
@@ -44,6 +45,9 @@ pub(super) const CONVERTED_VERSION: u32 = 8;
 /// The version of a store whose state or history has entries outside the last level. Release 0.4 would overlook them, so it must
 /// rebuild such a store. It still opens a smaller one.
 pub(super) const LEVELED_VERSION: u32 = 10;
+
+/// The version of a store with `transactions_short`, which release 0.5 would overlook. It may have levels too.
+pub(super) const COMPACT_VERSION: u32 = 11;
 
 /// Tables of a map whose keys are hashes.
 pub(super) const LEVELS: usize = 5;
@@ -69,6 +73,8 @@ pub(super) const STORAGE_BRANCHES: Levels<&[u8], &[u8]> = levels!("storage_branc
 pub(super) const ACCOUNT_HISTORY: Levels<&[u8; 40], &[u8]> = levels!("account_history");
 pub(super) const STORAGE_HISTORY: Levels<&[u8; 72], &[u8]> = levels!("storage_history");
 pub(super) const TRANSACTIONS: Levels<&[u8; 32], (u64, u32)> = levels!("transactions");
+pub(super) const SHORT_TRANSACTIONS: Levels<&[u8; 14], ()> = levels!("transactions_short");
+/// By the whole hash: a repair learns from it which block was lost, when no block is left to compare with.
 pub(super) const BLOCKS: Levels<&[u8; 32], u64> = levels!("blocks");
 pub(super) const CODE: TableDefinition<'_, &[u8; 32], &[u8]> = TableDefinition::new("code");
 pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("changes");
@@ -123,7 +129,7 @@ pub enum CheckpointFault {
     #[error("checkpoint: {0}")]
     Undecodable(#[from] io::Error),
     /// Another version of the program wrote the checkpoint.
-    #[error("schema version {0}, expected {CONVERTED_VERSION} to {LEVELED_VERSION}")]
+    #[error("schema version {0}, expected {CONVERTED_VERSION} to {COMPACT_VERSION}")]
     Version(u32),
     /// The header cannot be decoded.
     #[error("header of the checkpoint: {0}")]
@@ -165,7 +171,7 @@ impl Checkpoint {
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CheckpointFault> {
         let stored = Stored::try_from_slice(bytes)?;
-        if !(CONVERTED_VERSION..=LEVELED_VERSION).contains(&stored.version) {
+        if !(CONVERTED_VERSION..=COMPACT_VERSION).contains(&stored.version) {
             return Err(CheckpointFault::Version(stored.version));
         }
         let header = Header::decode(&mut &stored.header[..])?;

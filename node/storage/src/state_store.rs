@@ -13,6 +13,7 @@ mod history;
 mod levels;
 mod logs;
 mod scrub;
+mod short_index;
 pub(crate) mod sizes;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -20,7 +21,10 @@ pub(crate) mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use alloy_primitives::B256;
@@ -28,16 +32,20 @@ use axolotl_common::Origin;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::Branch};
 use redb::{Database, ReadableDatabase, ReadableTable, Value};
 
-use self::levels::{LevelWriter, Run};
+use self::{
+    levels::{LevelWriter, Run},
+    short_index::ShortIndex,
+};
 pub use super::checked_file::{DamagedBlock, FoundDamage};
 use super::{
     Access,
     checked_file::CheckedFile,
     files::hint,
     schema::{
-        ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE, COPY,
-        Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META, SCHEMA_VERSION, STORAGE,
-        STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, encode_account, slot_key, trimmed,
+        ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE,
+        COMPACT_VERSION, COPY, Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META,
+        SCHEMA_VERSION, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY,
+        TRANSACTIONS, encode_account, slot_key, trimmed,
     },
 };
 
@@ -255,6 +263,8 @@ pub struct StateStore {
     keep: StateHistory,
     /// Whether the index by address is kept.
     addresses: bool,
+    /// Whether new transactions are indexed by a prefix of their hashes.
+    short_index: AtomicBool,
     origin: Origin,
 }
 
@@ -303,10 +313,26 @@ impl StateStore {
             database,
             keep,
             addresses: false,
+            short_index: AtomicBool::new(false),
             origin: Origin::ZERO,
         };
         store.create_tables().map_err(|e| store.file.failed(e))?;
+        let short_index = || ShortIndex::open(&store.database.begin_read()?);
+        if short_index().map_err(|e| store.file.failed(e))?.is_some() {
+            store.begin_short_index();
+        }
         Ok(store)
+    }
+
+    /// Indexes further transactions by a prefix of their hashes. Once it has written such entries, the store keeps doing so, and
+    /// releases up to 0.5 cannot read it.
+    pub fn begin_short_index(&self) {
+        self.short_index.store(true, Ordering::Release);
+    }
+
+    /// Returns whether further transactions are indexed by a prefix of their hashes.
+    pub fn has_short_index(&self) -> bool {
+        self.short_index.load(Ordering::Acquire)
     }
 
     /// Sets the height at which the store stands until its first checkpoint.
@@ -434,8 +460,11 @@ impl StateStore {
             self.keep,
             (header.number, header.timestamp),
         )?;
-        write_index(&mut levels, pending)?;
-        let version = if levels.has_state_levels {
+        let is_short = self.has_short_index();
+        write_index(&mut levels, pending, is_short)?;
+        let version = if is_short {
+            COMPACT_VERSION
+        } else if levels.has_state_levels {
             LEVELED_VERSION
         } else {
             SCHEMA_VERSION
@@ -463,7 +492,11 @@ impl StateStore {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
-            write_index(&mut LevelWriter::new(&write, &mut || {}), pending)?;
+            write_index(
+                &mut LevelWriter::new(&write, &mut || {}),
+                pending,
+                self.has_short_index(),
+            )?;
             if self.addresses {
                 addresses::add_older(&write, pending)?;
             }
@@ -554,20 +587,29 @@ fn write_state(levels: &mut LevelWriter<'_>, diff: &StateDiff) -> Result<(), red
     Ok(())
 }
 
-fn write_index(levels: &mut LevelWriter<'_>, pending: &Pending) -> Result<(), redb::Error> {
+fn write_index(
+    levels: &mut LevelWriter<'_>,
+    pending: &Pending,
+    is_short: bool,
+) -> Result<(), redb::Error> {
     let write = levels.write;
     logs::add(write, &pending.logs)?;
     let mut epochs = write.open_table(EPOCHS)?;
     for height in &pending.epochs {
         epochs.insert(height, ())?;
     }
-    levels.add_to_index(&TRANSACTIONS, index_run(&pending.transactions))?;
-    levels.add_to_index(&BLOCKS, index_run(&pending.blocks))
-}
-
-fn index_run<V: for<'a> Value<SelfType<'a> = V> + 'static>(entries: &HashMap<B256, V>) -> Run {
-    entries
-        .iter()
-        .map(|(hash, place)| (hash, V::as_bytes(place)))
-        .collect()
+    let (mut whole, mut short) = (Run::default(), Run::default());
+    for (hash, place) in &pending.transactions {
+        match short_index::key(hash, *place).filter(|_| is_short) {
+            Some(key) => short.push(&key, &[]),
+            None => whole.push(&hash.0, <(u64, u32)>::as_bytes(place).as_ref()),
+        }
+    }
+    levels.add_to_index(&TRANSACTIONS, whole)?;
+    if is_short {
+        levels.add_to_index(&SHORT_TRANSACTIONS, short)?;
+    }
+    let blocks = pending.blocks.iter();
+    let blocks = blocks.map(|(hash, height)| (hash, u64::as_bytes(height)));
+    levels.add_to_index(&BLOCKS, blocks.collect())
 }

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
@@ -58,6 +59,9 @@ BUSY_BLOCK_TRANSACTIONS = 230
 BUSY_BLOCKS = 61
 # A receipt that takes this long has waited for the template's pause of 250 ms.
 PAUSED_S = 0.2
+# The parts of `axolotl bench disk` that grow with every block, and those that expire or are reused. The rest is mostly the current state.
+PERMANENT = ("blocks", "state/transactions", "state/blocks", "state/logs", "state/addresses", "state/epochs")
+TEMPORARY = ("consensus", "state/account_history", "state/storage_history", "state/changes", "state/free")
 # The registry replaces nobody for this long after an operator has started a node.
 AFTER_START_S = 5
 # A recovery counts only validators that have been connected for this long.
@@ -213,15 +217,47 @@ def failover(chain: Chain) -> Figures:
         yield "Leader killed, longest gap between blocks, s", max(next_block() for _ in range(3))
 
 
-def disk(chain: Chain) -> Figures:
-    """bytes on a node's disk for a transfer, after 300,000"""
+def stored_bytes(node: Any, prefixes: tuple[str, ...]) -> int:
+    return sum(part["bytes"] for part in node["parts"] if part["name"].startswith(prefixes))
+
+
+def disk_after(chain: Chain, transactions: int, rate: int, *workload: object) -> list[Any]:
+    """Returns the disk usage of each node after a load at a fixed rate, on which the state history and the number of blocks depend."""
     chain.start()
-    # A fixed rate, because the state history and the number of blocks depend on it. Two slow cores sustain this one.
-    rate, wanted = 1000, chain.scaled(300_000)
-    report = chain.bench(wanted / rate, "--rate", rate, "--batch", 20, "--senders", min(1000, chain.scaled(1000)), "--drain", "2m")
+    wanted = chain.scaled(transactions)
+    report = chain.bench(wanted / rate, "--rate", rate, "--batch", 20, "--senders", min(1000, chain.scaled(1000)), "--drain", "2m", *workload)
     require(report["finalised"] >= 0.99 * wanted, f"only {report['finalised']} of {wanted} transfers were accepted: {report['refusals']}")
     chain.run("down")
-    yield "Disk of a node, bytes a transfer", mean(node["bytes"] / node["transactions"] for node in chain.disk_usage())
+    return chain.disk_usage()
+
+
+def disk(chain: Chain) -> Figures:
+    """bytes on a node's disk for a transfer, after 300,000: all, permanent and temporary"""
+    # Two slow cores sustain this rate.
+    nodes = disk_after(chain, 300_000, 1000)
+    yield "Disk of a node, bytes a transfer", mean(node["bytes"] / node["transactions"] for node in nodes)
+    for name, prefixes in (("Permanent", PERMANENT), ("Temporary", TEMPORARY)):
+        yield f"{name}, bytes a transfer", mean(stored_bytes(node, prefixes) / node["transactions"] for node in nodes)
+
+
+def growth(chain: Chain) -> Figures:
+    """permanent bytes on a node's disk for an ERC-20 transfer, after 60,000, and for an empty block, after 3,000"""
+    def hurry(template: Any) -> None:
+        template["axolotl"]["timing"] = {"minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10}
+
+    nodes = disk_after(chain, 60_000, 600, "--workload", "erc20", "--holders", chain.scaled(1000))
+    yield "Permanent, bytes an ERC-20 transfer", mean(stored_bytes(node, PERMANENT) / node["transactions"] for node in nodes)
+    chain.destroy()
+    chain.start(edit=hurry)
+    # In steps, since each wait has a deadline.
+    for wanted in range(0, chain.scaled(3000), 100):
+        chain.wait("empty blocks", partial(lambda last: height() >= last, wanted + 100))
+    chain.run("down")
+    sizes = []
+    for node in chain.disk_usage():
+        blocks = sum(part["entries"] for part in node["parts"] if part["name"].startswith("state/blocks"))
+        sizes.append(stored_bytes(node, PERMANENT) / blocks)
+    yield "Permanent, bytes an empty block", mean(sizes)
 
 
 def origin(chain: Chain) -> Figures:
@@ -527,7 +563,7 @@ def upgrade(chain: Chain) -> Figures:
 
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
-    for part in (sequential, reads, transfers, rest, failover, disk, origin, finality, contracts, validators, recovery, hang, state,
+    for part in (sequential, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery, hang, state,
                  backfill, grown, overload, distant, backup, restore, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

@@ -491,7 +491,10 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "block-log",
-        covers: &["node/storage/src/block_log.rs"],
+        covers: &[
+            "node/storage/src/block_log.rs",
+            "node/storage/src/block_log/compression.rs",
+        ],
         samples: samples::block_records,
         recode: |bytes| {
             let record = BlockRecord::parse(bytes.to_vec()).ok()?;

@@ -548,7 +548,8 @@ pub(crate) fn block_records() -> Vec<Vec<u8>> {
         record.extend((part.len() as u32).to_le_bytes());
     }
     record.extend([&block[..], &proof, &receipts, &[4; 20]].concat());
-    vec![record]
+    let compressed = include_bytes!("../../formats/blocks/record3.bin");
+    vec![record, compressed.to_vec()]
 }
 
 pub(crate) fn checkpoint() -> Vec<Vec<u8>> {

@@ -213,11 +213,12 @@ pub struct MakeArgs {
     /// a transaction from another chain. Always on with --dev.
     #[arg(long)]
     unprotected_transactions: bool,
-    /// Keep the full seal veto after validators exit. Recovery is slower, and release 0.2 can run the chain.
+    /// Keep the full seal veto after validators exit, and store blocks uncompressed. Recovery is slower, and releases from 0.2 on can
+    /// run the chain.
     #[arg(long)]
     no_exit_veto: bool,
-    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound, which earlier
-    /// releases can run. With --no-exit-veto the default is `none`.
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound. With
+    /// --no-exit-veto the default is `none`.
     #[arg(
         long,
         value_name = "MULTIPLE",
@@ -618,6 +619,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     });
     if !args.no_exit_veto {
         axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
+        axolotl["compactStorage"] = true.into();
     }
     if let Some(key) = args.authority_key {
         axolotl["authorityKey"] = json!(key);

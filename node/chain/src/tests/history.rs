@@ -218,7 +218,7 @@ fn read(chain: &Chain) -> Result<Vec<String>, String> {
     for height in 1..=chain.head().header.number {
         let block = chain.block(Height(height)).map_err(|e| e.to_string())?;
         for tx in &block.unwrap().block.transactions {
-            let place = chain.transaction(&tx.hash());
+            let place = place_of(chain, &tx.hash());
             seen.push(format!("{:?}", place.map_err(|e| e.to_string())?));
         }
     }

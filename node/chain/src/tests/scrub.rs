@@ -75,6 +75,7 @@ pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
 pub(super) fn proven(peer: &Chain, height: u64) -> Replacement {
     let (mut replacement, key) = (given(peer, height), KeyPair::from_seed(&[1; 32]));
     let mut one = replacement.proof.certificate().unwrap().clone();
+    one.epoch = peer.validators_at(Height(height)).unwrap().epoch();
     let message = vote_sign_bytes(
         &peer.spec().chain,
         one.epoch,

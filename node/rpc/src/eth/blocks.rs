@@ -95,17 +95,21 @@ pub(crate) fn mined_at(
     height: u64,
     index: usize,
 ) -> Result<Option<Transaction>, RpcError> {
-    let Some(block) = rpc.reader_at(height)? else {
-        return Ok(None);
-    };
+    let block = rpc.reader_at(height)?;
+    block.map_or(Ok(None), |block| mined_in(&block, index))
+}
+
+fn mined_in(block: &BlockReader, index: usize) -> Result<Option<Transaction>, RpcError> {
     let tx = block.transaction(index).map_err(unreadable)?;
     Ok(tx.map(|tx| convert::mined_in(block.header(), block.hash(), index, &tx)))
 }
 
 fn raw_at(rpc: &RpcCall, height: u64, index: usize) -> Result<Option<Bytes>, RpcError> {
-    let Some(block) = rpc.reader_at(height)? else {
-        return Ok(None);
-    };
+    let block = rpc.reader_at(height)?;
+    block.map_or(Ok(None), |block| raw_in(&block, index))
+}
+
+fn raw_in(block: &BlockReader, index: usize) -> Result<Option<Bytes>, RpcError> {
     let tx = block.transaction(index).map_err(unreadable)?;
     Ok(tx.map(|tx| tx.raw().clone()))
 }
@@ -126,10 +130,10 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
 }
 
 fn mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
-    let Some((height, index)) = rpc.find_transaction(hash)? else {
+    let Some((block, index)) = rpc.read_transaction(hash)? else {
         return Ok(None);
     };
-    let found = mined_at(rpc, height, index)?;
+    let found = mined_in(&block, index)?;
     found.map(|tx| rpc.json(&tx)).transpose()
 }
 
@@ -138,30 +142,42 @@ pub(crate) fn raw_transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     if let Some(tx) = rpc.context.txpool.get(hash) {
         return rpc.json(tx.raw());
     }
-    let Some((height, index)) = rpc.find_transaction(hash)? else {
+    let Some((block, index)) = rpc.read_transaction(hash)? else {
         return rpc.json(&Value::Null);
     };
-    rpc.json(&raw_at(rpc, height, index)?)
+    rpc.json(&raw_in(&block, index)?)
 }
 
 /// `eth_getTransactionReceipt`: `null` until the transaction is final.
-pub(crate) fn receipt(rpc: &RpcCall, height: u64, index: usize) -> Answer {
-    match rpc.reader_at(height)? {
-        Some(block) => receipt_of(rpc, &block, index),
+pub(crate) fn receipt(rpc: &RpcCall, hash: &B256) -> Answer {
+    match rpc.read_transaction(hash)? {
+        Some((block, index)) => receipt_of(rpc, &block, index),
         None => rpc.json(&Value::Null),
     }
 }
 
-/// As [`receipt`], without reading from disk and for a short receipt only; `None` when that is not enough. Clients ask for
-/// the receipts of the newest blocks most of the time.
-pub(crate) fn receipt_at_hand(rpc: &RpcCall, height: u64, index: usize) -> Option<Answer> {
-    let stored = rpc.chain().cached_block(Height(height))?;
-    let logs = &stored.receipts.get(index)?.logs;
-    let is_short = logs.len() <= FEW_LOGS && log_bytes(logs) <= FEW_LOG_BYTES;
-    is_short.then(|| receipt_of(rpc, &BlockReader::from(stored), index))
+/// As [`receipt`], without reading a block from disk and for a short receipt only; `None` when that is not enough. Clients ask for
+/// missing receipts and for those of the newest blocks most of the time.
+pub(crate) fn receipt_at_hand(
+    rpc: &RpcCall,
+    hash: &B256,
+) -> Result<Option<AnswerBuffer>, RpcError> {
+    let look_up = || Ok(Some(rpc.possible_places(hash)?).filter(|places| !places.is_empty()));
+    let Some(places) = rpc.unless_indexing(hash, look_up)? else {
+        return rpc.json(&Value::Null).map(Some);
+    };
+    let cached = |(height, index): (Height, usize)| {
+        let stored = rpc.chain().cached_block(height)?;
+        let is_same = stored.block.transactions.get(index)?.hash() == *hash;
+        let logs = &stored.receipts.get(index)?.logs;
+        let is_short = logs.len() <= FEW_LOGS && log_bytes(logs) <= FEW_LOG_BYTES;
+        (is_same && is_short).then(|| receipt_of(rpc, &BlockReader::from(stored), index))
+    };
+    places.into_iter().find_map(cached).transpose()
 }
 
-fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> Answer {
+/// Returns the receipt at an index of a block.
+pub(super) fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> Answer {
     if block.receipts_lost() {
         return Err(receipts_lost(block.header().number));
     }

@@ -18,7 +18,7 @@ use crate::{
     Answer,
     call::RpcCall,
     error::RpcError,
-    eth::blocks::receipt,
+    eth::blocks::receipt_of,
     groups::Groups,
     params::{BlockParam, Count, Data, Params},
     state::account_in,
@@ -243,8 +243,16 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
     let mut heads = rpc.chain().subscribe();
     let hash = accept(rpc, raw).await?;
     loop {
-        if let Some((height, index)) = rpc.final_transaction(&hash)? {
-            return rpc.read(move |rpc| receipt(rpc, height, index)).await;
+        if !rpc.possible_places(&hash)?.is_empty() {
+            let receipt = move |rpc: &RpcCall| {
+                let found = rpc.final_transaction(&hash)?;
+                found
+                    .map(|(block, index)| receipt_of(rpc, &block, index))
+                    .transpose()
+            };
+            if let Some(answer) = rpc.read(receipt).await? {
+                return Ok(answer);
+            }
         }
         if !matches!(timeout_at(deadline, heads.changed()).await, Ok(Ok(()))) {
             return Err(RpcError::not_mined(hash, time));

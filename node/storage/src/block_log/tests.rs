@@ -59,10 +59,20 @@ fn open(dir: &Path, checkpoint: u64, position: u64) -> (BlockLog, BlockLogReport
 
 /// Forty blocks, each synced. Gives the end of the log after each.
 fn filled(dir: &Path) -> Vec<u64> {
+    filled_compressing(dir, NEVER)
+}
+
+const NEVER: u64 = u64::MAX;
+
+/// As [`filled`], with compressed records from a height on.
+fn filled_compressing(dir: &Path, first: u64) -> Vec<u64> {
     let (log, report) = open(dir, 0, 0);
     assert_eq!(report, BlockLogReport::default());
     let mut ends = vec![log.end()];
     for height in 1..=40 {
+        if height == first {
+            log.begin_compressing();
+        }
         append(&log, height, true);
         log.sync().unwrap();
         ends.push(log.end());
@@ -116,8 +126,12 @@ fn the_index_is_rebuilt() {
 
 #[test]
 fn a_torn_tail_leaves_a_prefix() {
+    [NEVER, 25].into_iter().for_each(tear_tail);
+}
+
+fn tear_tail(first_compressed: u64) {
     let dir = tempfile::tempdir().unwrap();
-    let ends = filled(dir.path());
+    let ends = filled_compressing(dir.path(), first_compressed);
     let newest = fs::read_dir(dir.path())
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -149,10 +163,16 @@ fn a_torn_tail_leaves_a_prefix() {
 
 #[test]
 fn a_damaged_block_is_named_and_repaired() {
+    for first_compressed in [NEVER, 1, 12, 13] {
+        damage_and_repair(first_compressed);
+    }
+}
+
+fn damage_and_repair(first_compressed: u64) {
     let dir = tempfile::tempdir().unwrap();
-    let ends = filled(dir.path());
+    let ends = filled_compressing(dir.path(), first_compressed);
     // In the middle of block 12, wherever its segment is.
-    let target = ends[11] + 60;
+    let target = ends[11] + 50;
     let segment = fs::read_dir(dir.path())
         .unwrap()
         .filter_map(|entry| {
@@ -191,6 +211,9 @@ fn a_damaged_block_is_named_and_repaired() {
             .for_each(|height| check(&log, height));
     }
     let (log, _) = open(dir.path(), 20, ends[20]);
+    if first_compressed != NEVER {
+        log.begin_compressing();
+    }
     append(&log, 12, false);
     log.sync().unwrap();
     let record = log.read(Height(12)).unwrap().unwrap();
@@ -230,6 +253,8 @@ fn old_segments_go_and_chosen_blocks_stay() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
     let (log, _) = open(dir.path(), 40, 0);
+    // What stays changes its size when it moves.
+    log.begin_compressing();
     let stays = |block: &BlockRecord| block.height().0.is_multiple_of(5);
     assert!(!log.drop_below(Height(1), &stays).unwrap());
     let before = log.total_bytes();

@@ -9,7 +9,10 @@ use axolotl_ledger::{
 };
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
 
-use super::{StoreError, StoreFile, addresses::AddressTable, levels::LevelsView};
+use super::{
+    StoreError, StoreFile, TxPlace, addresses::AddressTable, levels::LevelsView,
+    short_index::ShortIndex,
+};
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, FIRST_STATE, LOGS,
     META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_account, read_height,
@@ -37,6 +40,7 @@ pub struct Base {
     pub(super) changes: ReadOnlyTable<u64, Slice>,
     pub(super) logs: ReadOnlyTable<&'static [u8; 16], Slice>,
     transactions: LevelsView<Bytes32, (u64, u32)>,
+    short_transactions: Option<ShortIndex>,
     blocks: LevelsView<Bytes32, u64>,
     epochs: ReadOnlyTable<u64, ()>,
     pub(super) addresses: Option<AddressTable>,
@@ -82,6 +86,7 @@ impl Base {
             changes,
             logs: read.open_table(LOGS)?,
             transactions: LevelsView::open(read, &TRANSACTIONS)?,
+            short_transactions: ShortIndex::open(read)?,
             blocks: LevelsView::open(read, &BLOCKS)?,
             epochs: read.open_table(EPOCHS)?,
             addresses: AddressTable::open(read, height)?,
@@ -112,13 +117,17 @@ impl Base {
         self.leaves
     }
 
-    /// Returns the height and the index of a transaction.
+    /// Returns the places at which a transaction may be. The caller must compare its hash with that of the transaction there.
     ///
     /// # Errors
     /// When the store fails.
-    pub fn transaction(&self, hash: &B256) -> Result<Option<(u64, u32)>, StoreError> {
-        let found = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
-        Ok(found.map(|place| place.value()))
+    pub fn possible_places(&self, hash: &B256) -> Result<Vec<TxPlace>, StoreError> {
+        let whole = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
+        match (whole, &self.short_transactions) {
+            (Some(place), _) => Ok(vec![place.value()]),
+            (None, Some(index)) => index.places(hash).map_err(|e| self.failed(e)),
+            (None, None) => Ok(Vec::new()),
+        }
     }
 
     /// Height of a block.

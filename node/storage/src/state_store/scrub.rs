@@ -10,7 +10,7 @@ use redb::{Key, ReadTransaction, ReadableDatabase, TableDefinition, TableHandle,
 use super::{StateStore, StoreError};
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, ADDRESSES, BLOCKS, CHANGES, CODE, EPOCHS, LOGS,
-    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS,
+    META, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS,
 };
 
 /// Where a scrub of the store continues. The default is the beginning.
@@ -67,6 +67,7 @@ fn tables() -> impl Iterator<Item = &'static dyn Scan> {
         .chain(indexes)
         .chain(all(&BLOCKS))
         .chain(all(&TRANSACTIONS))
+        .chain(all(&SHORT_TRANSACTIONS))
 }
 
 /// A table, whatever the types of its keys and values.
@@ -88,7 +89,7 @@ impl<K: Key, V: Value> Scan for TableDefinition<'_, K, V> {
         budget: &mut usize,
     ) -> Result<Option<Vec<u8>>, redb::Error> {
         let table = match read.open_table(*self) {
-            // The index by address is optional.
+            // The index by address and the short one are optional.
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
             opened => opened?,
         };
@@ -123,7 +124,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All);
         let store = store.unwrap().with_addresses(Some(true)).unwrap();
-        store.commit(&pending(300), &checkpoint(1)).unwrap();
+        store.begin_short_index();
+        let mut pending = pending(300);
+        pending.transactions.insert(Default::default(), (1, 0));
+        store.commit(&pending, &checkpoint(1)).unwrap();
         let read = store.database.begin_read().unwrap();
         let stored: Vec<_> = read.list_tables().unwrap().collect();
         let names: BTreeSet<_> = stored.iter().map(TableHandle::name).collect();

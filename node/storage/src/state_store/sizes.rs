@@ -5,7 +5,11 @@ use std::path::Path;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableHandle};
 
 use super::{StoreError, StoreFile};
-use crate::{Access, checked_file::CheckedFile, schema::TRANSACTIONS};
+use crate::{
+    Access,
+    checked_file::CheckedFile,
+    schema::{SHORT_TRANSACTIONS, TRANSACTIONS},
+};
 
 /// Each page is read once, so a larger cache would not help.
 const CACHE_BYTES: usize = 1 << 20;
@@ -24,7 +28,9 @@ pub(crate) struct TableSize {
 impl TableSize {
     /// Returns whether each entry stands for a transaction.
     pub(crate) fn indexes_transactions(&self) -> bool {
-        TRANSACTIONS.iter().any(|table| table.name() == self.name)
+        let whole = TRANSACTIONS.iter().map(TableHandle::name);
+        let short = SHORT_TRANSACTIONS.iter().map(TableHandle::name);
+        whole.chain(short).any(|name| name == self.name)
     }
 }
 

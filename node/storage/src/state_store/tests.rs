@@ -135,11 +135,90 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
     store.add_index(&older).unwrap();
     let (found, base) = store.base().unwrap();
     assert_eq!((found, read(&base).unwrap()), (Some(checkpoint(1)), 20));
-    assert_eq!(base.transaction(&old).unwrap(), Some((1, 7)));
-    assert_eq!(base.transaction(&new).unwrap(), Some((0, 3)));
+    assert_eq!(base.possible_places(&old).unwrap(), [(1, 7)]);
+    assert_eq!(base.possible_places(&new).unwrap(), [(0, 3)]);
     assert_eq!(base.block(&old).unwrap(), Some(1));
     // The release before must not take it for its own.
     assert_eq!(version(&store), SCHEMA_VERSION);
+}
+
+#[test]
+fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
+    let with = |entries: &[(B256, TxPlace)]| Pending {
+        transactions: entries.iter().copied().collect(),
+        ..Pending::default()
+    };
+    let [old, high, late] = [7, 8, 9].map(B256::repeat_byte);
+    let [first, second, third] = [1, 2, 3].map(B256::with_last_byte);
+    let highest = ((1 << 40) - 1, u32::from(u16::MAX));
+    let store = open().unwrap();
+    store
+        .commit(&with(&[(old, (1, 0))]), &checkpoint(1))
+        .unwrap();
+    assert_eq!(version(&store), SCHEMA_VERSION);
+    store.begin_short_index();
+    let entries = [
+        (first, (2, 5)),
+        (second, highest),
+        (high, (1 << 40, 0)),
+        (late, (2, 1 << 16)),
+    ];
+    store.commit(&with(&entries), &checkpoint(2)).unwrap();
+    drop(store);
+
+    let store = open().unwrap();
+    store
+        .commit(&with(&[(third, (3, 0))]), &checkpoint(3))
+        .unwrap();
+    assert_eq!(version(&store), COMPACT_VERSION);
+    let (_, base) = store.base().unwrap();
+    let places = |hash| base.possible_places(&hash).unwrap();
+    assert_eq!(places(B256::ZERO), [(2, 5), (3, 0), highest]);
+    assert_eq!(places(old), [(1, 0)]);
+    assert_eq!(places(high), [(1 << 40, 0)]);
+    assert_eq!(places(late), [(2, 1 << 16)]);
+    assert_eq!(places(B256::repeat_byte(1)), []);
+}
+
+#[test]
+fn the_short_index_finds_entries_in_every_level_that_they_fill() {
+    const ADDED: u64 = 15_000;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state");
+    let store = StateStore::open(&path, 8 << 20, StateHistory::All).unwrap();
+    store.begin_short_index();
+    let entry = |n: u64| (keccak256(n.to_be_bytes()), (n / ADDED, (n % ADDED) as u32));
+    for height in 0..6 {
+        let pending = Pending {
+            transactions: (height * ADDED..(height + 1) * ADDED).map(entry).collect(),
+            ..Pending::default()
+        };
+        store.commit(&pending, &checkpoint(height)).unwrap();
+    }
+    let (_, base) = store.base().unwrap();
+    for (hash, place) in (0..6 * ADDED).step_by(7).map(entry) {
+        assert_eq!(base.possible_places(&hash).unwrap(), [place]);
+    }
+    drop((base, store));
+    let mut tables = sizes::of_tables(&path).unwrap();
+    tables.retain(|table| table.indexes_transactions() && table.entries > 0);
+    let bytes: u64 = tables.iter().map(|table| table.bytes).sum();
+    println!("{bytes} bytes: {tables:?}");
+    assert!(tables.len() == 2 && bytes <= 16 * 6 * ADDED, "{tables:?}");
+}
+
+/// The fixture has block 1 with a whole hash, and block 2 with two short ones.
+#[test]
+fn a_store_of_version_11_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = unpacked("state11.tar.gz", dir.path());
+    assert!(version(&store) == COMPACT_VERSION && store.has_short_index());
+    let (_, base) = store.base().unwrap();
+    assert_eq!(read(&base).unwrap(), 20);
+    let places = |byte| base.possible_places(&B256::repeat_byte(byte)).unwrap();
+    assert_eq!([1, 2, 3].map(places), [[(1, 0)], [(2, 0)], [(2, 258)]]);
 }
 
 fn version(store: &StateStore) -> u32 {
@@ -198,19 +277,18 @@ fn a_large_store_gets_levels_and_a_version_that_says_so() {
 #[test]
 fn a_store_of_version_10_opens() {
     let dir = tempfile::tempdir().unwrap();
-    let archive = std::path::absolute("../../tests/formats/state/state10.tar.gz").unwrap();
+    check_three_blocks(&unpacked("state10.tar.gz", dir.path()), 400, 200);
+}
+
+fn unpacked(fixture: &str, dir: &Path) -> StateStore {
+    let archive = std::path::absolute("../../tests/formats/state").unwrap();
     let unpacked = Command::new("tar")
         .arg("xzf")
-        .arg(archive)
-        .current_dir(&dir)
+        .arg(archive.join(fixture))
+        .current_dir(dir)
         .status();
     assert!(unpacked.unwrap().success());
-    let store = StateStore::open(
-        &dir.path().join("state.redb"),
-        CACHE_BYTES,
-        StateHistory::All,
-    );
-    check_three_blocks(&store.unwrap(), 400, 200);
+    StateStore::open(&dir.join("state.redb"), CACHE_BYTES, StateHistory::All).unwrap()
 }
 
 /// Checks a store in which block 1 set `keys` to 7, block 2 set `changed` of them to 8, and block 3 removed ten.

@@ -127,6 +127,10 @@ impl<'a> Life<'a> {
     }
 
     fn register(&mut self, i: u8) -> Option<RegisterResponse> {
+        self.register_with(i, Versions::default())
+    }
+
+    fn register_with(&mut self, i: u8, versions: Versions) -> Option<RegisterResponse> {
         let signed = Signed {
             key: key(i).public(),
             counter: self.at.wall_ms,
@@ -146,7 +150,7 @@ impl<'a> Life<'a> {
             rpc_url: format!("http://node{i}:8545"),
             version: String::new(),
             zone: None,
-            versions: Versions::default(),
+            versions,
         };
         let answer = self.input(|core, at| core.register(at, signed, Some(&token), &request))?;
         Some(answer.unwrap())
@@ -332,6 +336,27 @@ fn a_number_has_one_record_and_an_old_ballot_none() {
         Err(WriteRefusal::OldBallot(ballot))
     );
     assert_eq!(disk.stored, before, "a refused write changes nothing");
+}
+
+#[test]
+fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
+    for (last, is_compact) in [
+        (Versions::of_this_program(1), true),
+        (Versions::default(), false),
+    ] {
+        let mut disk = Disk {
+            stored: Stored::default(),
+            left: usize::MAX,
+        };
+        let mut life = Life::start(&mut disk, 1).unwrap();
+        life.reconcile(&mut Vec::new()).unwrap();
+        for i in 1..NODES {
+            life.register_with(i, Versions::of_this_program(1)).unwrap();
+        }
+        life.register_with(NODES, last).unwrap();
+        let chain = life.core.state().membership.chain().unwrap();
+        assert_eq!(chain.document.axolotl().compact_storage, is_compact);
+    }
 }
 
 #[test]

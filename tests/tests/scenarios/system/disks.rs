@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use alloy_primitives::{Address, B256};
+use alloy_primitives::{Address, B256, Bytes, keccak256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
@@ -25,11 +25,13 @@ const POLL: Duration = Duration::from_millis(250);
 
 /// Sends large transactions and waits until they are final; returns the hash and height of the last.
 async fn send_batch(gateway: &JsonRpc) -> anyhow::Result<(B256, u64)> {
+    // Zeros would take no room in the block log.
+    let noise = (0..CALLDATA_BYTES / 32).flat_map(|n| keccak256(n.to_be_bytes()).0);
     let transaction = json!([{
         "from": Account::dev(0).address(),
         "to": Address::repeat_byte(0x77),
-        "gas": "0x200000",
-        "data": format!("0x{}", "00".repeat(CALLDATA_BYTES)),
+        "gas": "0x4a0000",
+        "data": Bytes::from_iter(noise),
     }]);
     let mut hash = B256::ZERO;
     for _ in 0..BATCH {

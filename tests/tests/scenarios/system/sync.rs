@@ -362,17 +362,15 @@ async fn a_genesis_that_rots_on_disk_is_reported_and_refused() -> anyhow::Result
     hands.cluster.finish().await
 }
 
-/// Damages the leaves of a state store that hold this hash. A start reads none of them.
+/// Damages the leaves of a state store that index this hash, by its prefix. A start reads none of them.
 fn damage_index(store: &Path, hash: B256) -> anyhow::Result<()> {
     // Source: redb's `docs/design.md`, "B-tree pages".
     const PAGE_BYTES: usize = 4_096;
     const LEAF: u8 = 1;
+    let prefix = &hash[..7];
     let (mut bytes, mut damaged) = (fs::read(store)?, 0);
     for page in bytes.chunks_mut(PAGE_BYTES).filter(|page| page[0] == LEAF) {
-        if let Some(place) = page
-            .windows(hash.len())
-            .position(|key| key == hash.as_slice())
-        {
+        if let Some(place) = page.windows(prefix.len()).position(|key| key == prefix) {
             page[place] ^= 1;
             damaged += 1;
         }
@@ -386,7 +384,7 @@ async fn a_damaged_index_is_rebuilt_whoever_finds_it() -> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let traffic = Load::start(&hands.cluster.rpcs()?, 4).await?;
     // More than one leaf holds.
-    traffic.wait_for_more(200, CATCH_UP).await?;
+    traffic.wait_for_more(600, CATCH_UP).await?;
     let acknowledged = traffic.stop().await?;
     let (label, hash) = ("node3", acknowledged[0].hash);
     let node = client_of(&hands.node(label)?)?;

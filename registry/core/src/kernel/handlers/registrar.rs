@@ -237,8 +237,12 @@ impl Registrar<'_> {
             node.is_some_and(|node| node.record.versions.params >= SHORT_FORM_VERSION)
         };
         let mut template = self.settings.genesis.clone();
-        if self.settings.founds_short() && validators.iter().all(knows_short_form) {
-            template = template.preferring_short_signatures();
+        // Both came with release 0.6, and an earlier one would refuse the genesis.
+        if validators.iter().all(knows_short_form) {
+            template = template.preferring_compact_storage();
+            if self.settings.founds_short() {
+                template = template.preferring_short_signatures();
+            }
         }
         let document = template.form(&validators, &authority.public(), seconds)?;
         let chain = document.chain();

@@ -13,7 +13,7 @@ use axolotl_common::registry_api::{RuntimeInfo, StatusResponse};
 use axolotl_tests::{
     Acknowledged, checks,
     cluster::START,
-    damage::{flip_within, lose_tail, segment},
+    damage::{flip_block, flip_within, lose_tail, segment},
     files::{copy_tree, revert_tree},
     load,
     monitoring::Monitoring,
@@ -181,7 +181,7 @@ async fn blocks_that_are_damaged_in_different_places_are_joined() -> anyhow::Res
         // Without its precommits, the block must come from a peer.
         let hash = site.receipts[3 + node].block_hash;
         while flip_within(&segment(&site.data(node), "consensus"), hash.as_slice()).is_ok() {}
-        flip_within(&segment(&site.data(node), "blocks"), hash.as_slice())?;
+        flip_block(&site.data(node), site.receipts[3 + node].block_number)?;
     }
     site.shell.up("", "").await?;
     checks::all_present(std::slice::from_ref(&site.gateway), &site.receipts).await?;
@@ -196,10 +196,7 @@ async fn a_block_that_all_have_lost_is_reported_and_later_ones_are_repaired() ->
     let site = Site::start(4, "").await?;
     site.shell.run("down").await?;
     for (node, receipt) in [(1, 2), (2, 2), (3, 2), (4, 2), (1, 6)] {
-        flip_within(
-            &segment(&site.data(node), "blocks"),
-            site.receipts[receipt].block_hash.as_slice(),
-        )?;
+        flip_block(&site.data(node), site.receipts[receipt].block_number)?;
         // Otherwise the block would be repaired from the consensus log.
         let lost = site.receipts[2].block_hash;
         while flip_within(&segment(&site.data(node), "consensus"), lost.as_slice()).is_ok() {}

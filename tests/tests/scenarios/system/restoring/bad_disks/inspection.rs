@@ -11,7 +11,7 @@ use anyhow::ensure;
 use axolotl_common::Hash;
 use axolotl_tests::{
     Dice,
-    damage::{damage, files, flip_within, lose_blocks, lose_tail, segment},
+    damage::{damage, files, flip_block, lose_blocks, lose_tail, segment},
 };
 
 use super::{Site, TO_DIRECTORY};
@@ -120,10 +120,7 @@ async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Resul
 
     lose_blocks(&site.data(1), site.receipts[8].block_number)?;
     fs::write(site.data(2).join("state.redb"), [0x5a; 8_192])?;
-    flip_within(
-        &segment(&site.data(3), "blocks"),
-        site.receipts[12].block_hash.as_slice(),
-    )?;
+    flip_block(&site.data(3), site.receipts[12].block_number)?;
     fs::remove_file(site.data(3).join("blocks/heights.idx"))?;
     for log in ["blocks", "consensus"] {
         lose_tail(&segment(&site.data(4), log), 100)?;

@@ -1,0 +1,208 @@
+//! The compact formats: when a chain begins to use them, and what colliding hashes and damage do to them.
+
+use alloy_primitives::{B256, keccak256};
+use axolotl_common::{
+    ParamsChange,
+    params::{ParamsRequest, ParamsUpdate},
+};
+use axolotl_storage::{
+    Access,
+    block_log::BLOCK_LOG_OPTIONS,
+    record_log::{Item, LogReader, RECORD_HEADER_BYTES},
+    state_store::Pending,
+};
+
+use super::*;
+
+fn uncached() -> StorageOptions {
+    StorageOptions {
+        block_cache_bytes: 0,
+        ..options(4)
+    }
+}
+
+/// Appends the block whose record ends rollback to 0.5.
+fn end_rollback(chain: &Chain) {
+    let values = ParamsUpdate {
+        short_signatures: true,
+        ..ParamsUpdate::default()
+    };
+    let request = ParamsRequest {
+        values,
+        height: None,
+    };
+    let head = chain.head();
+    let record = EpochRecord {
+        number: Epoch(1),
+        kind: RecordKind::Params(ParamsChange::Set(Box::new(request))),
+        succeeds: head.validators.record_hash(),
+        members: head.validators.members().to_vec(),
+        base_height: head.height(),
+        expiry_height: None,
+        handover: None,
+        ownership: None,
+    };
+    let request = encode_record(&record.sign(&chain.spec().chain, &authority()));
+    append(chain, block_txs(head.header.number + 1), vec![request]);
+    chain.publish().unwrap();
+}
+
+/// Makes a chain of twelve blocks, of which the third ends rollback.
+fn switched(dir: &Path, options: StorageOptions) -> Chain {
+    let chain = open(dir, options);
+    grow(&chain, 2);
+    end_rollback(&chain);
+    grow(&chain, 12);
+    chain.close().unwrap();
+    chain
+}
+
+/// Returns the version, the position and the length of each record in the block log.
+fn records(dir: &Path) -> Vec<(u8, usize, usize)> {
+    let log = LogReader::open(&dir.join("blocks"), BLOCK_LOG_OPTIONS).unwrap();
+    let record = |item| match item {
+        Ok(Item::Record(record)) => {
+            let length = RECORD_HEADER_BYTES as usize + record.payload.len();
+            (record.payload[0], record.position as usize, length)
+        }
+        other => panic!("{other:?}"),
+    };
+    log.records(0).map(record).collect()
+}
+
+fn flip(dir: &Path, at: usize, bit: u8) {
+    let mut bytes = fs::read(segment(dir)).unwrap();
+    bytes[at] ^= 1 << bit;
+    fs::write(segment(dir), bytes).unwrap();
+}
+
+/// Returns another hash with the same prefix.
+fn twin(mut hash: B256) -> B256 {
+    hash[31] ^= 1;
+    hash
+}
+
+#[test]
+fn a_chain_stays_readable_for_the_last_release_until_a_record_ends_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let version = dir.path().join("version");
+    fs::write(&version, "1\n").unwrap();
+    let chain = open(dir.path(), uncached());
+    grow(&chain, 5);
+    chain.close().unwrap();
+    assert_eq!(fs::read(&version).unwrap(), b"1\n");
+    assert!(!chain.inner.layers.store().has_short_index());
+
+    end_rollback(&chain);
+    assert_eq!(fs::read(&version).unwrap(), b"2\n");
+    grow(&chain, 7);
+    drop(chain);
+    // Before a checkpoint has the record, and after one.
+    for height in [8, 9] {
+        let chain = open(dir.path(), uncached());
+        grow(&chain, height);
+        chain.close().unwrap();
+    }
+    let versions = records(dir.path()).into_iter().map(|(version, ..)| version);
+    assert_eq!(Vec::from_iter(versions), [2, 2, 2, 2, 2, 2, 3, 3, 3]);
+
+    let expected = view(&open(dir.path(), uncached()));
+    for lost in ["state.redb", "blocks/heights.idx"] {
+        fs::remove_file(dir.path().join(lost)).unwrap();
+        let chain = open(dir.path(), uncached());
+        assert_eq!(view(&chain), expected, "{lost}");
+        assert!(chain.inner.layers.store().has_short_index(), "{lost}");
+    }
+
+    fs::write(&version, "1\n").unwrap();
+    let inspecting = StorageOptions {
+        access: Access::ReadOnly,
+        ..uncached()
+    };
+    assert_eq!(view(&open(dir.path(), inspecting)), expected);
+    assert_eq!(fs::read(&version).unwrap(), b"1\n");
+}
+
+#[test]
+fn a_colliding_prefix_gives_no_wrong_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = switched(dir.path(), uncached());
+    let hash = block_txs(9)[1].hash();
+    assert_eq!(
+        chain.possible_places(&twin(hash)).unwrap(),
+        [(Height(9), 1)]
+    );
+    assert_eq!(place_of(&chain, &twin(hash)).unwrap(), None);
+
+    // As if transactions in an earlier and a later block had the same prefix.
+    for height in [6, 10] {
+        let mut other = Pending::default();
+        other.transactions.insert(twin(hash), (height, 0));
+        let add = |store: &axolotl_storage::state_store::StateStore| store.add_index(&other);
+        chain.inner.write_store(add).unwrap();
+    }
+    assert_eq!(chain.possible_places(&hash).unwrap().len(), 3);
+    assert_eq!(place_of(&chain, &hash).unwrap(), Some((Height(9), 1)));
+
+    // A damaged block neither hides the transaction, nor lets another hash pass for unknown.
+    flip(dir.path(), records(dir.path())[5].1 + 40, 0);
+    assert_eq!(place_of(&chain, &hash).unwrap(), Some((Height(9), 1)));
+    let error = place_of(&chain, &twin(hash)).unwrap_err();
+    assert!(
+        matches!(
+            error,
+            StorageError::Damaged {
+                height: Height(6),
+                ..
+            }
+        ),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_transaction_in_a_pruned_block_is_neither_found_nor_unknown() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StorageOptions {
+        segment_bytes: 1 << 10,
+        ..uncached()
+    };
+    let chain = switched(dir.path(), options);
+    assert!(
+        chain
+            .inner
+            .blocks
+            .drop_below(Height(11), &|_| false)
+            .unwrap()
+    );
+    let lookup = chain.transaction(&block_txs(6)[0].hash()).unwrap();
+    assert!(
+        matches!(lookup, TransactionLookup::NotHeld(Height(6))),
+        "{lookup:?}"
+    );
+}
+
+#[test]
+fn damage_costs_one_block_and_a_peer_repairs_it() {
+    let peer_dir = tempfile::tempdir().unwrap();
+    let peer = switched(peer_dir.path(), uncached());
+    for seed in 0..24_u8 {
+        let [block, high, low, bit, ..] = keccak256([seed]).0;
+        let dir = tempfile::tempdir().unwrap();
+        drop(switched(dir.path(), uncached()));
+        let height = u64::from(block % 12) + 1;
+        let (_, position, length) = records(dir.path())[height as usize - 1];
+        let within = usize::from(u16::from_be_bytes([high, low])) % length;
+        flip(dir.path(), position + within, bit % 8);
+
+        let chain = open(dir.path(), uncached());
+        let damaged = (1..=12).filter(|height| chain.block(Height(*height)).is_err());
+        assert_eq!(Vec::from_iter(damaged), [height], "seed {seed}");
+        let replacement = scrub::proven(&peer, height);
+        chain.repair(Height(height), &replacement).unwrap();
+        drop(chain);
+        let chain = open(dir.path(), uncached());
+        assert_eq!(scrub::given(&chain, height), replacement, "seed {seed}");
+        assert_eq!(view(&chain).len(), view(&peer).len(), "seed {seed}");
+    }
+}

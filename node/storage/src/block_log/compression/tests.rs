@@ -1,0 +1,60 @@
+use alloy_primitives::b256;
+use proptest::{collection::vec, prelude::*, sample::Index};
+
+use super::*;
+use crate::block_log::BlockRecord;
+
+/// An empty block with three signatures, as release 0.5 stored it.
+const PLAIN: &[u8] = include_bytes!("../../../../../tests/formats/blocks/record2.bin");
+/// The same block, compressed by the reference implementation of LZ4.
+const COMPRESSED: &[u8] = include_bytes!("../../../../../tests/formats/blocks/record3.bin");
+
+#[test]
+fn a_stored_record_of_version_3_is_read() {
+    assert_eq!(decompress(COMPRESSED).unwrap(), PLAIN);
+    let pinned = b256!("5314228fd10a608c092734d0e9b37a995da8f414c82721b6d9e0190730e8c680");
+    assert_eq!(keccak256(DICTIONARY), pinned);
+}
+
+#[test]
+fn an_empty_block_shrinks_to_half() {
+    let stored = compress(PLAIN).unwrap();
+    assert!(stored.len() <= PLAIN.len() / 2, "{} bytes", stored.len());
+    println!("{} of {} bytes", stored.len(), PLAIN.len());
+    assert_eq!(decompress(&stored).unwrap(), PLAIN);
+}
+
+#[test]
+fn a_record_that_claims_another_length_is_refused() {
+    let length = (PLAIN.len() - CLEAR_BYTES) as u32;
+    for claimed in [0, length - 1, length + 1, 2 << 20, u32::MAX] {
+        let mut stored = COMPRESSED.to_vec();
+        stored[CLEAR_BYTES..][..4].copy_from_slice(&claimed.to_le_bytes());
+        let read = BlockRecord::parse(stored);
+        assert!(matches!(read, Err(RecordFault::Compression)), "{claimed}");
+    }
+}
+
+#[test]
+fn what_would_grow_or_be_refused_stays_uncompressed() {
+    let noise = (0..100_u8).flat_map(|n| keccak256([n]).0);
+    assert_eq!(compress(&Vec::from_iter(noise)), None);
+    assert!(compress(&vec![0; FREE_BYTES]).is_some());
+    assert_eq!(compress(&vec![0; 2 * FREE_BYTES]), None);
+}
+
+proptest! {
+    /// The changes hit lengths, header and proof, so the hash is also masked where there is none.
+    #[test]
+    fn any_record_comes_back(changes in vec(any::<(Index, u8)>(), 0..20), length in any::<Index>()) {
+        let mut record = PLAIN.to_vec();
+        for (at, byte) in changes {
+            *at.get_mut(&mut record[1..]) = byte;
+        }
+        for record in [&record[..], &record[..length.index(record.len())]] {
+            if let Some(stored) = compress(record) {
+                prop_assert_eq!(&decompress(&stored).unwrap()[..], record);
+            }
+        }
+    }
+}
