@@ -182,6 +182,8 @@ pub enum Input {
     },
     /// Number of executable transactions that the last block left in the pool. Precedes [`Input::Begin`].
     Backlog(usize),
+    /// Time since a transaction last became executable. Precedes the timer [`TimerKind::NextBlock`].
+    Quiet(Duration),
     /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time.
     HighestVoteSeen(Testimony),
     /// A vote of this node from a certificate. It may expose a lost vote, but answers nothing.

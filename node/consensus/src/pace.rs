@@ -8,7 +8,8 @@
 //! Only the proposer waits, and no other validator needs to know: its timeouts run meanwhile.
 //!
 //! A chain with a batch timeout also pauses between heights. The proposer ends both waits once a batch of transactions should
-//! have arrived, judging by its last blocks, and skips the pause at light load while its [credit](crate::credit) lasts.
+//! have arrived, judging by its last blocks, and skips the pause at light load, or for clients that await their receipts,
+//! while its [credit](crate::credit) lasts.
 //! Where the fee is fixed, the batch that ends the pause grows with the backlog. See docs/decisions/0038-pacing-by-load.md.
 
 use std::time::Duration;
@@ -110,6 +111,11 @@ impl Pace {
     /// that has its receipt from a faster node sends again before the proposer has stored the block.
     pub(crate) fn is_light(&self) -> bool {
         self.transactions <= LIGHT_TRANSACTIONS
+    }
+
+    /// Returns whether a time lies after the start of the last block.
+    pub(crate) fn is_since_last(&self, time: Now) -> bool {
+        self.last.is_none_or(|last| last < time)
     }
 
     /// Records the start of a block.

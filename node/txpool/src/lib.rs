@@ -74,6 +74,8 @@ pub struct TxPool {
     changed: Arc<Notify>,
     /// Whether the last [`work`](Self::work) found an ordinary transaction: its caller need not be woken for more.
     has_work: Arc<AtomicBool>,
+    /// Age of the pool when a transaction last became executable, microseconds.
+    last_arrival: Arc<AtomicU64>,
     /// Number of the fork that the next block follows, as far as records say.
     fork: Arc<AtomicU64>,
     /// Parameters of the next block.
@@ -96,6 +98,7 @@ impl TxPool {
             new: broadcast::Sender::new(NEW_TRANSACTIONS_CAPACITY),
             changed: Arc::new(Notify::new()),
             has_work: Arc::default(),
+            last_arrival: Arc::default(),
             fork: Arc::new(AtomicU64::new(Fork::default().0)),
             counters: PoolCounters::default(),
             journal: None,
@@ -282,9 +285,20 @@ impl TxPool {
             // An error means that there is no subscriber.
             let _ = self.new.send(Arc::clone(tx));
         }
-        if !promoted.is_empty() && !self.has_work.load(Relaxed) {
+        if promoted.is_empty() {
+            return;
+        }
+        let age = u64::try_from(self.created.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.last_arrival.store(age, Relaxed);
+        if !self.has_work.load(Relaxed) {
             self.changed.notify_one();
         }
+    }
+
+    /// Returns the time since a transaction last became executable.
+    pub fn quiet(&self) -> Duration {
+        let last = Duration::from_micros(self.last_arrival.load(Relaxed));
+        self.created.elapsed().saturating_sub(last)
     }
 
     /// Changes the pool, and reports what it dropped.

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
@@ -102,6 +103,30 @@ def sequential(chain: Chain) -> Figures:
     for raw in signed:
         transact(raw)
     yield "Send and await the receipt, ms each", 1000 * (time.monotonic() - began) / len(signed)
+
+
+def pacing(chain: Chain) -> Figures:
+    """one client, and four, each awaiting 1,000 receipts; blocks at a steady 10 and 50 transfers a second"""
+    def waits(signed: list[str]) -> list[float]:
+        times = [time.monotonic()]
+        for raw in signed:
+            transact(raw)
+            times.append(time.monotonic())
+        return [later - earlier for earlier, later in pairwise(times)]
+
+    chain.start()
+    senders = [sender.lower() for sender in call("eth_accounts")]
+    for clients in (1, 4):
+        scripts = [[chain.sign([TRANSFER], sender)[0] for _ in range(chain.scaled(1000))] for sender in senders[-clients:]]
+        with ThreadPoolExecutor(clients) as pool:
+            yield f"{clients} awaiting receipts, p50, ms", 1000 * median(wait for script in pool.map(waits, scripts) for wait in script)
+    for rate in (50, 10):
+        with chain.load(rate, 60 + 30 * chain.scale):
+            # Until the credit of the scripts is spent.
+            time.sleep(10 * chain.scale)
+            first, began = height(), time.monotonic()
+            time.sleep(20 * chain.scale)
+            yield f"Blocks a second at {rate} transfers a second", (height() - first) / (time.monotonic() - began)
 
 
 def deploy(chain: Chain) -> dict[str, str]:
@@ -563,7 +588,7 @@ def upgrade(chain: Chain) -> Figures:
 
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
-    for part in (sequential, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery, hang, state,
-                 backfill, grown, overload, distant, backup, restore, upgrade, migration)
+    for part in (sequential, pacing, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery,
+                 hang, state, backfill, grown, overload, distant, backup, restore, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

@@ -27,3 +27,27 @@ fn blocks_beyond_the_credit_leave_no_debt() {
     credit.spend(Now::ZERO, u64::MAX);
     assert_eq!(drain(&mut credit, PAUSE), 1);
 }
+
+#[test]
+fn only_an_unbroken_run_of_futile_pauses_refills_the_credit() {
+    let ms = Duration::from_millis;
+    for (case, length, quiet, is_futile) in [
+        ("an arrival at its start", 250, Some(245), true),
+        ("one in its first half", 250, Some(125), true),
+        ("one in its second half", 250, Some(124), false),
+        ("a pause that load has shortened", 100, Some(100), false),
+        ("no arrival", 250, None, false),
+    ] {
+        let mut credit = BlockCredit::new(PAUSE);
+        drain(&mut credit, Now::ZERO);
+        for _ in 1..FUTILE_PAUSES {
+            credit.note_pause(PAUSE, Some(PAUSE));
+        }
+        assert_eq!(drain(&mut credit, Now::ZERO), 0, "{case}");
+        credit.note_pause(ms(length), quiet.map(ms));
+        let refill = if is_futile { CREDIT_BLOCKS } else { 0 };
+        assert_eq!(drain(&mut credit, Now::ZERO), refill, "{case}");
+        credit.note_pause(PAUSE, Some(PAUSE));
+        assert_eq!(drain(&mut credit, Now::ZERO), refill, "after {case}");
+    }
+}

@@ -260,7 +260,24 @@ impl Driver {
 
     /// Returns whether work ends the pause at once. Without work the pause runs on, so empty blocks keep their interval.
     pub(super) fn may_skip_pause(&self) -> bool {
-        self.sets_pace() && self.pace.is_light() && self.credit.covers_block(self.now)
+        self.sets_pace()
+            && (self.pace.is_light() || self.credit.are_receipts_awaited())
+            && self.credit.covers_block(self.now)
+    }
+
+    /// Judges a pause that ran to its end. A follower learns only that the chain is idle: the leader may have paused for longer.
+    fn end_pause(&mut self) -> Result<(), FatalError> {
+        if let Some(current) = &self.current
+            && (self.sets_pace() || !self.work)
+        {
+            // Work that the last block left behind is no client's answer to it, and would be retried without a pause for ever.
+            let is_new = self.work
+                && !self.only_heavy
+                && self.pace.is_since_last(self.now.saturating_sub(self.quiet));
+            let length = self.now.saturating_sub(current.entered);
+            self.credit.note_pause(length, is_new.then_some(self.quiet));
+        }
+        self.start_or_rest()
     }
 
     /// Returns the pause before the first round.
@@ -390,7 +407,7 @@ impl Driver {
             current.overran = current.build.is_some() || current.check.is_some();
         }
         match id.kind {
-            TimerKind::NextBlock => self.start_or_rest(),
+            TimerKind::NextBlock => self.end_pause(),
             TimerKind::EmptyBlock => self.start_if_idle(),
             TimerKind::Gather => {
                 self.gathered(id.round);

@@ -170,6 +170,8 @@ pub struct Driver {
     heavy: HeavyRounds,
     /// See [`Input::Backlog`].
     backlog: usize,
+    /// See [`Input::Quiet`].
+    quiet: Duration,
     /// This node is about to stop.
     leaves: bool,
     budget: BuildBudget,
@@ -217,6 +219,7 @@ impl Driver {
             only_heavy: false,
             heavy: HeavyRounds::default(),
             backlog: 0,
+            quiet: Duration::ZERO,
             leaves: false,
             budget: BuildBudget::new(&config.timing),
             pace: Pace::new(&config.timing),
@@ -299,6 +302,10 @@ impl Driver {
             Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder),
             Input::Backlog(transactions) => {
                 self.backlog = transactions;
+                Ok(())
+            }
+            Input::Quiet(quiet) => {
+                self.quiet = quiet;
                 Ok(())
             }
             Input::Leave => self.leave(),

@@ -49,6 +49,42 @@ fn changing_leaders_share_one_credit() {
 }
 
 #[test]
+fn clients_that_await_their_receipts_rarely_wait_for_a_pause() {
+    for (clients, think_time) in [(1, 5_000), (4, 5_000), (16, 5_000), (1, 100_000)] {
+        let mut setup = light_load(20);
+        setup.turns.term = 1_000;
+        setup.plan.pacing.waiting_clients = clients;
+        setup.plan.transaction_every = think_time;
+        let mut outcome = outcome(setup);
+        let finality = &mut outcome.meter.finality;
+        finality.sort_unstable();
+        let p90 = finality[finality.len() * 9 / 10];
+        // With a pause for each block beyond the first credit, there would be 200.
+        let blocks = outcome.blocks;
+        assert!(
+            p90 < 50_000 && blocks > 260,
+            "{clients} clients: p90 {p90} µs, {blocks} blocks"
+        );
+        assert_eq!(outcome.late_rounds, 0);
+    }
+}
+
+#[test]
+fn a_steady_stream_is_batched_under_one_leader() {
+    for every in [100_000, 20_000] {
+        let mut setup = light_load(60);
+        setup.turns.term = 1_000;
+        setup.plan.transaction_every = every;
+        let blocks = outcome(setup).blocks;
+        assert!(blocks <= 390, "one in {every} µs: {blocks} blocks");
+    }
+}
+
+#[test]
 fn random_faults_hold_with_a_batch_timeout() {
-    holds(20, |seed| paced(random_setup(seed, 4, 1)));
+    holds(20, |seed| {
+        let mut setup = paced(random_setup(seed, 4, 1));
+        setup.plan.pacing.waiting_clients = [0, 0, 1, 6][seed as usize % 4];
+        setup
+    });
 }

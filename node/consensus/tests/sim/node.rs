@@ -78,6 +78,8 @@ pub(crate) struct Running {
     /// Timers that are set, with the number of their latest setting.
     pub(crate) timers: BTreeMap<TimerId, u64>,
     pub(crate) mempool: BTreeSet<u64>,
+    /// The node's clock when it last got a new transaction.
+    pub(crate) last_arrival: Now,
     /// Messages that arrived: gossip delivers each only once.
     pub(crate) seen: HashSet<u64>,
     /// Number of effects until the power is lost.
@@ -159,6 +161,7 @@ impl Node {
             hang: HangDetector::default(),
             timers: BTreeMap::new(),
             mempool: BTreeSet::new(),
+            last_arrival: Now::ZERO,
             seen: HashSet::new(),
             crash_in: None,
             syncing: false,

@@ -32,6 +32,8 @@ pub(crate) struct Pacing {
     pub(crate) is_idle: bool,
     /// A hostile peer repeats the heartbeats that it has seen.
     pub(crate) replays: bool,
+    /// So many clients each send their next transaction after the last one's receipt; 0 for a steady stream.
+    pub(crate) waiting_clients: u64,
 }
 
 /// Gives a run the exit veto, and one empty block a minute.

@@ -21,7 +21,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::{
     Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogEntry, Message, Relays,
-    Resume, SignedHeartbeat, Terms, Validator, Witnesses,
+    Resume, SignedHeartbeat, Terms, TimerKind, Validator, Witnesses,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
     in_one_turn,
     message::Payload,
@@ -573,6 +573,9 @@ impl Runner {
 
     async fn on_timers(&mut self) -> Result<(), EngineError> {
         while let Some(timer) = self.timers.pop_due(since(self.start)) {
+            if timer.kind == TimerKind::NextBlock {
+                self.input(Input::Quiet(self.txpool.quiet())).await?;
+            }
             self.input(Input::Timer(timer)).await?;
         }
         if self.validator.wakes_at() <= since(self.start) {

@@ -18,6 +18,9 @@ use crate::sim::{
 /// Share of the registry's directives that arrive before the faults are lifted.
 const DIRECTIVES_SEEN: f64 = 0.5;
 
+/// Number of the first transaction of the stream that follows waiting clients.
+const FIRST_AFTER_WAITING: u64 = 1_000_000;
+
 impl World {
     pub(super) fn boot(&mut self, node: usize) -> Result<(), Violation> {
         let is_stopped = self.nodes[node].disk.conflict || self.is_before_unknown_fork(node);
@@ -221,6 +224,7 @@ impl World {
             self.late.insert(certificate.height);
         }
         self.meter_stored(node, &stored.block.transactions);
+        self.deliver_receipts(&stored.block.transactions);
         if self.healed && self.first_block.is_none() {
             self.first_block = Some(self.now);
         }
@@ -249,10 +253,41 @@ impl World {
             self.gossip(node, transaction);
             self.tell_work(node)?;
         }
+        if self.is_awaited(transaction) {
+            return Ok(());
+        }
         let every = self.setup.plan.transaction_every;
         let pause = self.rng.random_range(every / 2..every * 3 / 2);
         self.after(pause, Event::Transaction(transaction + 1));
         Ok(())
+    }
+
+    /// Schedules the first transactions. Clients that await their receipts stall if a node loses one, so a stream follows them.
+    pub(super) fn start_clients(&mut self) {
+        let plan = &self.setup.plan;
+        let (heal_at, clients) = (plan.heal_at, plan.pacing.waiting_clients);
+        let start = 50_000 + if plan.pacing.is_idle { heal_at } else { 0 };
+        for transaction in 1..=clients.max(1) {
+            self.at(start, Event::Transaction(transaction));
+        }
+        if clients > 0 {
+            self.at(heal_at, Event::Transaction(FIRST_AFTER_WAITING));
+        }
+    }
+
+    fn is_awaited(&self, transaction: u64) -> bool {
+        self.setup.plan.pacing.waiting_clients > 0 && transaction < FIRST_AFTER_WAITING
+    }
+
+    /// Lets the clients of a block's transactions send their next ones, when the first node stores it.
+    fn deliver_receipts(&mut self, transactions: &[u64]) {
+        for transaction in transactions {
+            if self.is_awaited(*transaction) && !self.healed && self.receipts.insert(*transaction) {
+                let next = transaction + self.setup.plan.pacing.waiting_clients;
+                let delay = self.rng.random_range(1..self.setup.plan.transaction_every);
+                self.after(delay, Event::Transaction(next));
+            }
+        }
     }
 
     pub(super) fn gossip(&mut self, node: usize, transaction: u64) {
@@ -262,8 +297,11 @@ impl World {
     }
 
     pub(super) fn pool(&mut self, node: usize, transaction: u64) {
-        if let Some(running) = self.nodes[node].running.as_mut() {
-            running.mempool.insert(transaction);
+        let now = self.clock(node);
+        if let Some(running) = self.nodes[node].running.as_mut()
+            && running.mempool.insert(transaction)
+        {
+            running.last_arrival = now;
         }
     }
 

@@ -56,7 +56,9 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, SealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
-use axolotl_consensus::{Input, SignedHeartbeat, Testimony, TimerId, agent::AgentEffect};
+use axolotl_consensus::{
+    Input, SignedHeartbeat, Testimony, TimerId, TimerKind, agent::AgentEffect,
+};
 use axolotl_registry_core::instance::{Change, Command};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
@@ -345,6 +347,8 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     invariants: Invariants,
     submitted: BTreeSet<u64>,
+    /// Those whose waiting client has got the receipt.
+    receipts: BTreeSet<u64>,
     /// The newest record that the registry has signed.
     record: Option<SignedRecord>,
     /// Registries by their slots, with the state that remains of each when it dies.
@@ -420,6 +424,7 @@ impl World {
             nodes,
             invariants: Invariants::without(&setup.not_checked, setup.loss.is_some()),
             submitted: BTreeSet::new(),
+            receipts: BTreeSet::new(),
             record: None,
             registries: vec![None, None],
             stores: vec![Store::new(origin, setup.n), Store::new(origin, setup.n)],
@@ -475,9 +480,7 @@ impl World {
             world.at(at, Event::Fault(fault));
         }
         world.at(world.setup.plan.heal_at, Event::Heal);
-        let plan = &world.setup.plan;
-        let idle_until = if plan.pacing.is_idle { plan.heal_at } else { 0 };
-        world.at(idle_until + 50_000, Event::Transaction(1));
+        world.start_clients();
         world
     }
 
@@ -573,6 +576,12 @@ impl World {
                     "{node} timer {:?} {}/{}",
                     id.kind, id.height, id.round
                 ));
+                if id.kind == TimerKind::NextBlock
+                    && let Some(running) = &self.nodes[node].running
+                {
+                    let quiet = self.clock(node).saturating_sub(running.last_arrival);
+                    self.step(node, Input::Quiet(quiet))?;
+                }
                 self.step(node, Input::Timer(id))
             }
             Event::Executed { node, boot, number } if self.is_up(node, boot) => {
