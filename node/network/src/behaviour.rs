@@ -5,7 +5,7 @@ use std::{collections::HashSet, io, num::NonZeroU8, time::Duration};
 use axolotl_common::ChainRef;
 use libp2p::{
     StreamProtocol, Swarm, SwarmBuilder, allow_block_list, connection_limits, gossipsub, identify,
-    identity, kad, metrics::Registry, ping, request_response, swarm::NetworkBehaviour,
+    identity, kad, metrics::Registry, request_response, swarm::NetworkBehaviour,
 };
 use sha2::{Digest, Sha256};
 
@@ -24,9 +24,9 @@ use super::{
         MAX_MESSAGES_PER_FRAME, MAX_NEGOTIATING_STREAMS, MAX_PENDING_INCOMING,
         MAX_PENDING_OUTGOING, MAX_STATUS_BYTES, MAX_STATUS_STREAMS, MAX_SYNC_REQUEST_BYTES,
         MAX_SYNC_RESPONSE_BYTES, MAX_SYNC_STREAMS, MAX_TRANSACTIONS_MESSAGE_BYTES,
-        MAX_TRANSACTIONS_STREAMS, PING_INTERVAL, PING_TIMEOUT, STATUS_TIMEOUT, SYNC_STREAM_TIMEOUT,
-        TRANSACTIONS_TIMEOUT,
+        MAX_TRANSACTIONS_STREAMS, STATUS_TIMEOUT, SYNC_STREAM_TIMEOUT, TRANSACTIONS_TIMEOUT,
     },
+    pings::Pings,
     transport::transport,
 };
 
@@ -46,7 +46,7 @@ pub(crate) struct Behaviour {
     pub(crate) transactions: Exchange<TransactionsRequest, TransactionsResponse>,
     pub(crate) identify: identify::Behaviour,
     pub(crate) kad: kad::Behaviour<kad::store::MemoryStore>,
-    pub(crate) ping: ping::Behaviour,
+    pub(crate) ping: Pings,
 }
 
 /// The gossip topics of one chain.
@@ -271,11 +271,7 @@ pub(crate) fn swarm(
                 .with_cache_size(0),
         ),
         kad: kademlia(local),
-        ping: ping::Behaviour::new(
-            ping::Config::new()
-                .with_interval(PING_INTERVAL)
-                .with_timeout(PING_TIMEOUT),
-        ),
+        ping: Pings::default(),
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()

@@ -66,6 +66,8 @@ pub struct MessageToken {
     pub(crate) source: PeerId,
     /// Whether its author sent it to every peer, so that nobody relays it.
     pub(crate) is_direct: bool,
+    /// When the message was read; its verdict may be taken a second later.
+    pub(crate) read_at: Instant,
 }
 
 /// The node's validation result for a gossip message.
@@ -190,7 +192,7 @@ pub enum NetworkEvent {
     },
     /// The peer exchanged its status and answered a ping.
     Connected(PublicKey),
-    /// The peer disconnected, or has not answered a ping for 5 s.
+    /// The peer disconnected, or has shown no sign of life for 5 s.
     Disconnected(PublicKey),
 }
 
@@ -201,7 +203,7 @@ pub struct PeerInfo {
     pub key: PublicKey,
     /// Addresses at which it can be dialled, best first.
     pub addresses: Vec<String>,
-    /// Whether the status exchange is done and a pong came within 5 s.
+    /// Whether the status exchange is done and a sign of life came within 5 s.
     pub connected: bool,
     /// Whether its subscription has arrived, so that consensus gossip reaches it. That may be a
     /// moment after it is connected.
@@ -210,7 +212,7 @@ pub struct PeerInfo {
     pub banned: bool,
     /// Round trip of the last ping.
     pub rtt: Option<Duration>,
-    /// Time of the last pong.
+    /// Time of the last pong, or of a heartbeat that counts as one.
     pub last_pong: Option<Instant>,
     /// Its last status.
     pub status: Option<PeerStatus>,
@@ -230,6 +232,7 @@ pub(crate) enum Command {
     PublishRecord(Vec<u8>),
     SendTransactions(PublicKey, Vec<Bytes>),
     Judge(MessageToken, Verdict),
+    AcceptHeartbeat(MessageToken),
     RequestBlocks {
         peer: PublicKey,
         request: SyncRequest,
@@ -375,11 +378,21 @@ impl Network {
 
     /// Accepts a message: it is relayed to further peers, unless its author reached all of them.
     pub fn accept(&self, token: MessageToken) {
-        let queue = match token.is_direct {
+        let queue = self.queue_to_accept(&token);
+        let _ = self.put(queue, Command::Judge(token, Verdict::Accept), "verdict");
+    }
+
+    /// Accepts a heartbeat of consensus. It counts as a sign of life of the peer that brought it, in place of a ping.
+    pub fn accept_heartbeat(&self, token: MessageToken) {
+        let queue = self.queue_to_accept(&token);
+        let _ = self.put(queue, Command::AcceptHeartbeat(token), "verdict");
+    }
+
+    fn queue_to_accept(&self, token: &MessageToken) -> &mpsc::Sender<Command> {
+        match token.is_direct {
             true => &self.verdicts,
             false => &self.commands,
-        };
-        let _ = self.put(queue, Command::Judge(token, Verdict::Accept), "verdict");
+        }
     }
 
     /// Accepts a message of consensus that its author may have sent to this node only, whatever it claims: it is relayed

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - Only peers on the allow list stay connected; others are cut at once. A peer is *connected* when
-//!   the status exchange is done and a pong came within 5 s.
+//!   the status exchange is done and a sign of life came within 5 s: a pong, or a heartbeat of consensus, which saves the ping.
 //! - Gossip has three topics per chain, `axolotl/<chain id>/<genesis>/consensus`, `…/tx` and `…/record`. Messages are
 //!   unsigned (votes and blocks carry their own signatures) and go straight to every peer; they are
 //!   passed on to others only after [`Network::accept`]. Votes, short proposals and transactions go to
@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 mod behaviour;
 mod book;
 pub mod codec;
+mod connection;
 mod error;
 mod events;
 mod exchange;
@@ -51,6 +52,7 @@ mod identity;
 pub mod limits;
 mod metrics;
 mod peers;
+mod pings;
 mod publish;
 mod repair;
 mod score;

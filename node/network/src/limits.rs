@@ -109,23 +109,23 @@ pub const MAX_TRANSACTIONS_STREAMS: usize = 32;
 /// [`Busy`]: super::RequestError::Busy
 pub const MAX_OPEN_REQUESTS: usize = 1_024;
 
-/// Interval of pings.
+/// Pause between a pong and the next ping, unless a heartbeat arrives.
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// A ping without an answer for so long has failed.
-pub const PING_TIMEOUT: Duration = Duration::from_secs(4);
-/// A connection without a pong for so long is closed. libp2p's ping by itself reports the second failure only, and
-/// gives the stream of the second ping 10 s to open: up to 18 s, in which half of what is sent to a peer that came
-/// back goes into its dead connection.
+/// Pause between a heartbeat and the next ping. Consensus sends a heartbeat every second while no block is decided.
+pub const HEARTBEAT_LATE: Duration = Duration::from_millis(1_200);
+/// Longest pause between a pong and the next ping: heartbeats measure no round trip, and prove only one direction.
+pub const PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// A connection without a sign of life for so long is closed. Until then, half of what is sent to a peer that came back goes
+/// into its dead connection.
 pub const PONG_OVERDUE: Duration = Duration::from_secs(5);
-const _: () =
-    assert!(PONG_OVERDUE.as_millis() >= PING_INTERVAL.as_millis() + PING_TIMEOUT.as_millis());
+const _: () = assert!(2 * HEARTBEAT_LATE.as_millis() < PONG_BEFORE_CLOSE.as_millis());
 /// A connection on which the peer's machine acknowledges nothing that was sent for so long fails. TCP sends again
 /// after 0.2 s, then after twice as long each time: four losses in a row are not a coincidence.
 pub const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
-/// A peer counts as connected while its last pong is at most so old.
+/// A peer counts as connected while its last sign of life is at most so old.
 pub const PONG_FRESH: Duration = Duration::from_secs(5);
 
-/// A connection that ends counts as closed by its peer only if the last pong is at most so old. Otherwise it may have timed out.
+/// A connection that ends counts as closed by its peer only if the last sign of life is at most so old. Otherwise it may have timed out.
 pub const PONG_BEFORE_CLOSE: Duration = Duration::from_secs(3);
 const _: () = assert!(PONG_BEFORE_CLOSE.as_millis() < UNACKNOWLEDGED_TIMEOUT.as_millis());
 

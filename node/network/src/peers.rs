@@ -12,12 +12,13 @@ use libp2p::{Multiaddr, swarm::ConnectionId};
 use super::{
     PeerInfo, PeerStatus,
     book::{Book, BookPeer},
+    connection::Connection,
     identity::{address_of, is_unspecified, strip_peer},
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
         FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS, MAX_DIALS_PER_TICK,
-        PONG_BEFORE_CLOSE, PONG_FRESH, PONG_OVERDUE, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S,
-        REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S,
+        PONG_BEFORE_CLOSE, PONG_FRESH, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S, REQUESTS_PER_S,
+        STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S,
         TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
@@ -44,10 +45,11 @@ struct Peer {
     learned: Vec<Multiaddr>,
     /// The address under which it was last reached.
     good: Option<Multiaddr>,
-    /// Open connections, each with the time of its last pong, or of its start.
-    connections: Vec<(ConnectionId, Instant)>,
+    /// Open connections, the oldest first.
+    connections: Vec<Connection>,
     last_connected_s: u64,
     rtt: Option<Duration>,
+    /// The last pong, or a later heartbeat that counts as one.
     last_pong: Option<Instant>,
     status: Option<(PeerStatus, Instant)>,
     status_due: Instant,
@@ -331,7 +333,7 @@ impl Peers {
             };
             peer.status_due = now + pause;
         }
-        peer.connections.push((id, now));
+        peer.connections.push(Connection::new(id, now));
         peer.closed_at = None;
         peer.dialling = false;
         peer.failed_dials = 0;
@@ -344,13 +346,13 @@ impl Peers {
     /// Records that a connection was closed.
     pub(crate) fn disconnected(&mut self, now: Instant, key: &PublicKey, id: ConnectionId) {
         let jitter = self.next_jitter();
-        let known = |(other, _): &(ConnectionId, Instant)| *other == id;
+        let known = |open: &Connection| open.id == id;
         if let Some(peer) = self
             .map
             .get_mut(key)
             .filter(|peer| peer.connections.iter().any(known))
         {
-            peer.connections.retain(|(other, _)| *other != id);
+            peer.connections.retain(|open| open.id != id);
             if peer.connections.is_empty() {
                 if peer.status.is_none() && peer.refusals < FLAT_DIALS {
                     peer.refusals += 1;
@@ -370,7 +372,7 @@ impl Peers {
     /// Records that the other end closed a connection, or that it broke.
     pub(crate) fn closed_by_peer(&mut self, now: Instant, key: &PublicKey, id: ConnectionId) {
         if let Some(peer) = self.map.get_mut(key)
-            && matches!(peer.connections[..], [(last, _)] if last == id)
+            && matches!(&peer.connections[..], [last] if last.id == id)
             && peer
                 .last_pong
                 .is_some_and(|at| now - at <= PONG_BEFORE_CLOSE)
@@ -380,15 +382,14 @@ impl Peers {
         self.disconnected(now, key, id);
     }
 
-    /// Returns the connections whose pong is overdue. They count as closed from now on: closing a dead one may
+    /// Returns the connections without a sign of life. They count as closed from now on: closing a dead one may
     /// take minutes.
     pub(crate) fn take_overdue(&mut self, now: Instant) -> Vec<ConnectionId> {
-        let overdue = |at: &Instant| now.saturating_duration_since(*at) >= PONG_OVERDUE;
         let all = self.map.iter();
         let dead: Vec<(PublicKey, ConnectionId)> = all
             .flat_map(|(key, peer)| peer.connections.iter().map(move |open| (key, open)))
-            .filter(|(_, (_, at))| overdue(at))
-            .map(|(key, (id, _))| (*key, *id))
+            .filter(|(_, open)| open.overdue_at() <= now)
+            .map(|(key, open)| (*key, open.id))
             .collect();
         for (key, id) in &dead {
             self.disconnected(now, key, *id);
@@ -400,7 +401,7 @@ impl Peers {
     pub(crate) fn all_disconnected(&mut self, now: Instant) {
         let open = |(key, peer): (&PublicKey, &Peer)| {
             let connections = peer.connections.iter();
-            connections.map(|(id, _)| (*key, *id)).collect::<Vec<_>>()
+            connections.map(|open| (*key, open.id)).collect::<Vec<_>>()
         };
         let open: Vec<_> = self.map.iter().flat_map(open).collect();
         for (key, id) in open {
@@ -427,7 +428,7 @@ impl Peers {
         self.map.values().filter(|peer| peer.allowed).count()
     }
 
-    /// Returns whether a peer on the allow list is connected, as far as its pongs show.
+    /// Returns whether a peer on the allow list is connected, as far as its signs of life show.
     pub(crate) fn reaches(&self, key: &PublicKey) -> bool {
         let peer = self.map.get(key);
         peer.is_some_and(|peer| peer.allowed && !peer.connections.is_empty())
@@ -449,16 +450,48 @@ impl Peers {
         connection: ConnectionId,
         rtt: Duration,
     ) {
+        if let Some(open) = self.connection(key, connection) {
+            open.pong(now);
+        }
         if let Some(peer) = self.map.get_mut(key) {
-            for (id, at) in &mut peer.connections {
-                if *id == connection {
-                    *at = now;
-                }
-            }
             peer.rtt = Some(rtt);
             peer.last_pong = Some(now);
             self.changed = true;
         }
+    }
+
+    /// Records that the stream of a ping failed.
+    pub(crate) fn ping_failed(&mut self, now: Instant, key: &PublicKey, connection: ConnectionId) {
+        if let Some(open) = self.connection(key, connection) {
+            open.ping_failed(now);
+        }
+    }
+
+    /// Records a heartbeat that was read from a peer at `at`. Gossip does not name the connection, so with several it proves
+    /// none.
+    pub(crate) fn heartbeat(&mut self, at: Instant, key: &PublicKey) {
+        if let Some(peer) = self.map.get_mut(key)
+            && let [only] = &mut peer.connections[..]
+            && only.heartbeat(at)
+        {
+            peer.last_pong = Some(at);
+        }
+    }
+
+    /// Returns the connections to ping now.
+    pub(crate) fn pings(&mut self, now: Instant) -> Vec<(PublicKey, ConnectionId)> {
+        let mut due = Vec::new();
+        for (key, peer) in &mut self.map {
+            for open in &mut peer.connections {
+                due.extend(open.take_ping(now).then_some((*key, open.id)));
+            }
+        }
+        due
+    }
+
+    fn connection(&mut self, key: &PublicKey, id: ConnectionId) -> Option<&mut Connection> {
+        let connections = &mut self.map.get_mut(key)?.connections;
+        connections.iter_mut().find(|open| open.id == id)
     }
 
     /// Records that a peer subscribed to consensus gossip or unsubscribed.
@@ -561,7 +594,8 @@ impl Peers {
             if peer.status_open || (peer.allowed && peer.connections.is_empty()) {
                 return last + TICK;
             }
-            let overdue = peer.connections.iter().map(|(_, at)| *at + PONG_OVERDUE);
+            let overdue = peer.connections.iter().map(Connection::overdue_at);
+            let pings = peer.connections.iter().filter_map(Connection::ping_due);
             let stale = peer.last_pong.map(|at| at + PONG_FRESH);
             // Both sides are due at the same time. One waits, so that their requests do not cross.
             let lag = if self.own > *key {
@@ -570,7 +604,8 @@ impl Peers {
                 Duration::ZERO
             };
             let status = (peer.status_due > last).then_some(peer.status_due + lag);
-            next = overdue.chain(stale).chain(status).fold(next, Instant::min);
+            let deadlines = overdue.chain(pings).chain(stale).chain(status);
+            next = deadlines.fold(next, Instant::min);
         }
         next.max(last + TICK)
     }

@@ -81,6 +81,8 @@ pub(crate) struct Service {
     pub(super) blocks: HashMap<rr::OutboundRequestId, (PublicKey, BlocksAnswer)>,
     pub(super) transactions: usize,
     banned: Vec<PublicKey>,
+    /// Whether a heartbeat has put off a deadline since the timer was set.
+    has_heartbeat: bool,
     book_written: Instant,
 }
 
@@ -93,6 +95,7 @@ impl Service {
             blocks: HashMap::new(),
             transactions: 0,
             banned: Vec::new(),
+            has_heartbeat: false,
             book_written: Instant::now(),
         }
     }
@@ -114,16 +117,17 @@ impl Service {
                 Some(command) = self.parts.transactions.recv() => self.on_command(command),
                 event = self.parts.swarm.select_next_some() => self.on_event(event),
                 () = &mut timer => {
+                    // First: a heartbeat among them saves a ping.
+                    self.take_verdicts();
                     checked = Instant::now();
                     self.on_tick(checked);
                     timer.as_mut().reset(self.parts.peers.next_check(checked).into());
                 }
             }
-            while let Ok(verdict) = self.parts.verdicts.try_recv() {
-                self.on_command(verdict);
-            }
+            self.take_verdicts();
+            let has_changed = self.publish_peers() | std::mem::take(&mut self.has_heartbeat);
             // A reset would put off a check that is due, again and again under a flood of changes.
-            if self.publish_peers() && Instant::now() < timer.deadline().into_std() {
+            if has_changed && Instant::now() < timer.deadline().into_std() {
                 timer
                     .as_mut()
                     .reset(self.parts.peers.next_check(checked).into());
@@ -133,6 +137,12 @@ impl Service {
             && let Err(error) = self.parts.peers.book().write(path)
         {
             tracing::warn!(path = %path.display(), %error, "the peer book was not written");
+        }
+    }
+
+    fn take_verdicts(&mut self) {
+        while let Ok(verdict) = self.parts.verdicts.try_recv() {
+            self.on_command(verdict);
         }
     }
 
@@ -150,6 +160,7 @@ impl Service {
             }
             Command::SendTransactions(to, batch) => self.send_transactions(to, batch),
             Command::Judge(token, verdict) => self.judge(&token, verdict),
+            Command::AcceptHeartbeat(token) => self.accept_heartbeat(&token),
             Command::RequestBlocks {
                 peer,
                 request,
@@ -195,6 +206,15 @@ impl Service {
         {
             self.charge(&key, Fault::InvalidMessage);
         }
+    }
+
+    fn accept_heartbeat(&mut self, token: &MessageToken) {
+        let Some(from) = public_key(&token.source) else {
+            return;
+        };
+        self.parts.peers.heartbeat(token.read_at, &from);
+        self.has_heartbeat = true;
+        self.judge(token, Verdict::Accept);
     }
 
     pub(super) fn is_connected(&self, key: &PublicKey) -> bool {
@@ -254,8 +274,11 @@ impl Service {
             self.behaviour().allowed.allow_peer(peer_id(&key));
         }
         for connection in self.parts.peers.take_overdue(now) {
-            tracing::debug!(%connection, "no pong; the connection is closed");
+            tracing::debug!(%connection, "no sign of life; the connection is closed");
             self.parts.swarm.close_connection(connection);
+        }
+        for (key, connection) in self.parts.peers.pings(now) {
+            self.behaviour().ping.send(peer_id(&key), connection);
         }
         self.dial_due(now);
         self.ask_due_statuses(now);
@@ -476,6 +499,7 @@ impl Service {
             id,
             source,
             is_direct: topics.direct().iter().any(|t| t.hash() == message.topic),
+            read_at: now,
         };
         let length = message.data.len();
         let consensus = [&topics.consensus, &topics.consensus_direct];
@@ -581,16 +605,22 @@ impl Service {
 
     fn on_ping(&mut self, now: Instant, event: ping::Event) {
         self.parts.library_metrics.record(&event);
+        let Some(key) = public_key(&event.peer) else {
+            return;
+        };
         match event.result {
             Ok(rtt) => {
-                if let Some(key) = public_key(&event.peer) {
-                    self.parts.peers.pong(now, &key, event.connection, rtt);
-                    self.announce_changes(now);
-                }
+                self.parts.peers.pong(now, &key, event.connection, rtt);
+                self.announce_changes(now);
             }
-            Err(error) => {
-                tracing::debug!(peer = %event.peer, %error, "no pong; the connection is closed");
+            Err(ping::Failure::Unsupported) => {
+                tracing::debug!(peer = %key, "pings are not supported; the connection is closed");
                 self.parts.swarm.close_connection(event.connection);
+            }
+            // The connection stays: if the peer has exited, closing it here would hide that.
+            Err(error) => {
+                tracing::debug!(peer = %key, %error, "a ping failed");
+                self.parts.peers.ping_failed(now, &key, event.connection);
             }
         }
     }

@@ -16,6 +16,7 @@ use super::*;
 
 mod half_dead;
 mod hostile;
+mod idle;
 mod mesh;
 
 /// Deadline of each test.

@@ -51,7 +51,7 @@ impl Dispatch {
                     warnings.log(|| {
                         tracing::warn!(%from, "dropping consensus messages: the engine is not keeping up");
                     });
-                    self.network.ignore(token);
+                    self.network.ignore(*token);
                 }
             }
             NetworkEvent::Transactions {
@@ -64,7 +64,7 @@ impl Dispatch {
             NetworkEvent::Record { from, bytes, token } => {
                 if let Err(token) = self.engine.deliver_record(from, bytes, token) {
                     tracing::debug!(%from, "a record was dropped: the engine does not keep up");
-                    self.network.ignore(token);
+                    self.network.ignore(*token);
                 }
             }
             NetworkEvent::StatusOf { peer, status } => {

@@ -395,9 +395,9 @@ impl Engine {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
-    ) -> Result<(), MessageToken> {
+    ) -> Result<(), Box<MessageToken>> {
         let Some((place, charge)) = self.room_for(&bytes) else {
-            return Err(token);
+            return Err(Box::new(token));
         };
         place.send(Inbound::Message {
             from,
@@ -509,9 +509,9 @@ impl Engine {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
-    ) -> Result<(), MessageToken> {
+    ) -> Result<(), Box<MessageToken>> {
         let Some((place, charge)) = self.room_for(&bytes) else {
-            return Err(token);
+            return Err(Box::new(token));
         };
         place.send(Inbound::RecordGossiped {
             from,

@@ -752,7 +752,7 @@ impl Runner {
 
     fn on_heartbeat(&mut self, from: PublicKey, signed: SignedHeartbeat, token: MessageToken) {
         match self.validator.receive_heartbeat(since(self.start), signed) {
-            Admission::Accept => self.network.accept(token),
+            Admission::Accept => self.network.accept_heartbeat(token),
             Admission::Ignore(_) => self.network.ignore(token),
             Admission::Reject(reason) => {
                 tracing::debug!(%from, reason, "a heartbeat is invalid");

@@ -11,6 +11,7 @@ fn consensus(bytes: usize) -> NetworkEvent {
             id: MessageId::from(vec![1]),
             source: PeerId::random(),
             is_direct: false,
+            read_at: std::time::Instant::now(),
         },
     }
 }
@@ -31,6 +32,7 @@ fn record(bytes: usize) -> NetworkEvent {
             id: MessageId::from(vec![1]),
             source: PeerId::random(),
             is_direct: false,
+            read_at: std::time::Instant::now(),
         },
     }
 }

@@ -1,6 +1,7 @@
 use axolotl_common::{ChainId, ChainRef, Epoch, Hash, Height, KeyPair};
 
 use super::*;
+use crate::limits::{HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_OVERDUE};
 
 fn key(seed: u8) -> PublicKey {
     KeyPair::from_seed(&[seed; 32]).public()
@@ -350,4 +351,89 @@ fn a_peer_that_may_be_gone_is_not_dialled_for_ever() {
     assert!(peers.admitted(now, &key(1)));
     peers.set_optional(&BTreeSet::new());
     assert_eq!(peers.dials(now + 2 * DIAL_BACKOFF_MAX).len(), 2);
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns peers of which the only one has just answered its first ping.
+fn answering(now: Instant) -> Peers {
+    let mut peers = resting(now);
+    assert_eq!(peers.pings(now), [], "the connection sends the first one");
+    peers.pong(now, &key(1), connection(1), Duration::ZERO);
+    assert_eq!(peers.changes(now), [Change::Connected(key(1))]);
+    peers
+}
+
+#[test]
+fn a_peer_without_heartbeats_is_pinged_every_second() {
+    let mut now = Instant::now();
+    let mut peers = answering(now);
+    for has_failed in [false, true, false] {
+        assert!(peers.next_check(now + 5 * TICK) <= now + PING_INTERVAL);
+        assert_eq!(peers.pings(now + PING_INTERVAL - TICK), []);
+        now += PING_INTERVAL;
+        assert_eq!(peers.pings(now), [(key(1), connection(1))]);
+        assert_eq!(peers.pings(now + PING_INTERVAL), [], "one at a time");
+        match has_failed {
+            true => peers.ping_failed(now, &key(1), connection(1)),
+            false => peers.pong(now, &key(1), connection(1), Duration::ZERO),
+        }
+    }
+}
+
+#[test]
+fn heartbeats_replace_pings_and_their_end_is_noticed_as_soon() {
+    let mut now = Instant::now();
+    let mut peers = answering(now);
+    for _ in 0..8 {
+        now += SECOND;
+        peers.heartbeat(now, &key(1));
+        assert_eq!(peers.pings(now + SECOND), []);
+        assert_eq!(peers.take_overdue(now + SECOND), []);
+        assert_eq!(peers.changes(now + SECOND), []);
+    }
+    assert_eq!(peers.pings(now + HEARTBEAT_LATE).len(), 1);
+    assert_eq!(peers.take_overdue(now + PONG_OVERDUE - TICK), []);
+    assert_eq!(peers.take_overdue(now + PONG_OVERDUE), [connection(1)]);
+}
+
+#[test]
+fn heartbeats_do_not_keep_a_connection_that_answers_no_ping() {
+    let start = Instant::now();
+    let mut peers = answering(start);
+    let mut now = start;
+    let mut pinged = Vec::new();
+    while peers.take_overdue(now).is_empty() {
+        assert!(now < start + PING_INTERVAL_MAX + PONG_OVERDUE);
+        now += SECOND;
+        peers.heartbeat(now, &key(1));
+        pinged.extend(peers.pings(now).iter().map(|_| now - start));
+    }
+    assert_eq!(pinged, [PING_INTERVAL_MAX]);
+}
+
+#[test]
+fn a_heartbeat_proves_neither_of_two_connections() {
+    let start = Instant::now();
+    let mut peers = answering(start);
+    peers.connected(start, &key(1), connection(2), None);
+    peers.pong(start, &key(1), connection(2), Duration::ZERO);
+    peers.heartbeat(start + SECOND, &key(1));
+    assert_eq!(peers.pings(start + SECOND).len(), 2);
+    assert_eq!(peers.take_overdue(start + PONG_OVERDUE).len(), 2);
+}
+
+#[test]
+fn heartbeats_are_evidence_of_an_exit_unless_they_waited_for_a_paused_process() {
+    let start = Instant::now();
+    let is_exit = |seconds: &[u32]| {
+        let mut peers = answering(start);
+        for second in seconds {
+            peers.heartbeat(start + *second * SECOND, &key(1));
+        }
+        peers.closed_by_peer(start + 6 * SECOND, &key(1), connection(1));
+        peers.map[&key(1)].closed_at.is_some()
+    };
+    assert!(is_exit(&[1, 2, 3, 4, 5]));
+    assert!(!is_exit(&[1, 6, 6, 6, 6]));
 }

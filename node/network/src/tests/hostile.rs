@@ -253,6 +253,29 @@ async fn still_serves(mut victim: Node) {
     }
 }
 
+/// Release 0.5 has the library's ping, as this peer does.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_ping_of_the_library_is_answered_and_answers() {
+    let node = Node::start(1).await;
+    let admitted = [(key(2).public(), Vec::new())];
+    node.network.set_allowed(admitted.into()).await;
+    node.until("admission", |peers| !peers.is_empty()).await;
+    let mut swarm = rogue_swarm(2);
+    let address: Multiaddr = node.network.local_addresses()[0].parse().unwrap();
+    swarm.dial(address).unwrap();
+    let mut answered = false;
+    let both = async {
+        while !answered || node.metric("libp2p_ping_rtt_seconds_count") < 2 {
+            if let Ok(SwarmEvent::Behaviour(RogueBehaviourEvent::Ping(event))) =
+                timeout(limits::TICK, swarm.select_next_some()).await
+            {
+                answered = event.result.is_ok();
+            }
+        }
+    };
+    timeout(DEADLINE, both).await.unwrap();
+}
+
 async fn answers_are_refused(seed: u8, bytes: Vec<u8>) {
     let victim = Node::start(seed + 100).await;
     let rogue = rogue(seed, &victim, Attack::Answer(bytes)).await;

@@ -1,0 +1,73 @@
+//! Whether one connection works, and when it needs a ping. Pure.
+//!
+//! A pong is a sign of life, and so is a heartbeat of consensus. A heartbeat proves only one direction, and may have waited
+//! in a buffer, so it only prolongs what a pong has shown.
+
+use std::time::Instant;
+
+use libp2p::swarm::ConnectionId;
+
+use super::limits::{
+    HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_BEFORE_CLOSE, PONG_OVERDUE,
+};
+
+/// An open connection.
+pub(crate) struct Connection {
+    pub(crate) id: ConnectionId,
+    /// The last sign of life, or the start.
+    alive_at: Instant,
+    pong_at: Option<Instant>,
+    /// `None` while a ping is under way.
+    ping_due: Option<Instant>,
+}
+
+impl Connection {
+    /// Returns a connection whose first ping is under way.
+    pub(crate) fn new(id: ConnectionId, now: Instant) -> Self {
+        Self {
+            id,
+            alive_at: now,
+            pong_at: None,
+            ping_due: None,
+        }
+    }
+
+    /// Returns when the connection counts as dead, unless there is a sign of life before.
+    pub(crate) fn overdue_at(&self) -> Instant {
+        self.alive_at + PONG_OVERDUE
+    }
+
+    /// Returns when the next ping is to be sent.
+    pub(crate) fn ping_due(&self) -> Option<Instant> {
+        self.ping_due
+    }
+
+    /// Returns whether a ping is to be sent now; it counts as under way then.
+    pub(crate) fn take_ping(&mut self, now: Instant) -> bool {
+        self.ping_due.take_if(|due| *due <= now).is_some()
+    }
+
+    pub(crate) fn pong(&mut self, now: Instant) {
+        (self.alive_at, self.pong_at) = (now, Some(now));
+        self.ping_due = Some(now + PING_INTERVAL);
+    }
+
+    pub(crate) fn ping_failed(&mut self, now: Instant) {
+        self.pong_at = None;
+        self.ping_due = Some(now + PING_INTERVAL);
+    }
+
+    /// Records a heartbeat that was read at `at`, and returns whether it counts.
+    pub(crate) fn heartbeat(&mut self, at: Instant) -> bool {
+        let (Some(pong_at), Some(due)) = (self.pong_at, &mut self.ping_due) else {
+            return false;
+        };
+        // After a pause of this process, its peers' last heartbeats would make their timeouts look like exits.
+        if at < self.alive_at || at > self.alive_at + PONG_BEFORE_CLOSE {
+            return false;
+        }
+        self.alive_at = at;
+        *due = (at + HEARTBEAT_LATE).min(pong_at + PING_INTERVAL_MAX);
+        true
+    }
+}
