@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, io, num::NonZeroU8, time::Duration};
 
-use axolotl_common::ChainRef;
+use axolotl_common::{ChainRef, crypto::random_bytes};
 use libp2p::{
     StreamProtocol, Swarm, SwarmBuilder, allow_block_list, connection_limits, gossipsub, identify,
     identity, kad, metrics::Registry, request_response, swarm::NetworkBehaviour,
@@ -15,6 +15,7 @@ use super::{
         Incoming, LimitedCodec, SyncRequest, SyncResponse, TransactionsRequest,
         TransactionsResponse, WireStatus,
     },
+    connection::ProcessId,
     guard::Guarded,
     handshakes::Handshakes,
     limits::{
@@ -271,7 +272,7 @@ pub(crate) fn swarm(
                 .with_cache_size(0),
         ),
         kad: kademlia(local),
-        ping: Pings::default(),
+        ping: Pings::new(ProcessId(random_bytes())),
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()

@@ -11,9 +11,16 @@ use super::limits::{
     HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_BEFORE_CLOSE, PONG_OVERDUE,
 };
 
+/// Drawn at each start of a network: tells apart processes that have one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProcessId(pub(crate) [u8; 8]);
+
 /// An open connection.
 pub(crate) struct Connection {
     pub(crate) id: ConnectionId,
+    /// The process at the other end, if its pings name it.
+    pub(crate) process: Option<ProcessId>,
+    opened_at: Instant,
     /// The last sign of life, or the start.
     alive_at: Instant,
     pong_at: Option<Instant>,
@@ -26,6 +33,8 @@ impl Connection {
     pub(crate) fn new(id: ConnectionId, now: Instant) -> Self {
         Self {
             id,
+            process: None,
+            opened_at: now,
             alive_at: now,
             pong_at: None,
             ping_due: None,
@@ -35,6 +44,15 @@ impl Connection {
     /// Returns when the connection counts as dead, unless there is a sign of life before.
     pub(crate) fn overdue_at(&self) -> Instant {
         self.alive_at + PONG_OVERDUE
+    }
+
+    /// Returns whether this connection leads to the same process as an older one that works. A peer also dials again when its
+    /// connection is dead, which this side may not know yet: so the older one must have answered well after that.
+    pub(crate) fn duplicates(&self, older: &Self, now: Instant) -> bool {
+        let is_proof = |at| self.opened_at + PING_INTERVAL <= at && now <= at + HEARTBEAT_LATE;
+        self.process.is_some()
+            && self.process == older.process
+            && older.pong_at.is_some_and(is_proof)
     }
 
     /// Returns when the next ping is to be sent.

@@ -157,6 +157,8 @@ pub const BOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Connections of one peer; more are refused. Both sides may dial at once, and a dead connection
 /// may linger until its ping times out.
 pub const MAX_CONNECTIONS_PER_PEER: u32 = 4;
+/// A duplicate connection is closed only after so long without a request for blocks, state or transactions, which would fail.
+pub const QUIET_BEFORE_CLOSE: Duration = Duration::from_secs(2);
 /// Established connections; more are refused.
 pub const MAX_CONNECTIONS: u32 = 640;
 /// Of these, most that peers opened. The others are for peers that this node dials. A registry admits up to 256 keys that

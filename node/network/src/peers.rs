@@ -12,7 +12,7 @@ use libp2p::{Multiaddr, swarm::ConnectionId};
 use super::{
     PeerInfo, PeerStatus,
     book::{Book, BookPeer},
-    connection::Connection,
+    connection::{Connection, ProcessId},
     identity::{address_of, is_unspecified, strip_peer},
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
@@ -476,6 +476,30 @@ impl Peers {
         {
             peer.last_pong = Some(at);
         }
+    }
+
+    /// Records which process is at the other end of a connection.
+    pub(crate) fn named(&mut self, key: &PublicKey, connection: ConnectionId, process: ProcessId) {
+        if let Some(open) = self.connection(key, connection) {
+            open.process = Some(process);
+        }
+    }
+
+    /// Returns the connections that duplicate another one, which count as closed from now on. Only the side with the lower key
+    /// chooses: two sides might close both.
+    pub(crate) fn take_duplicates(&mut self, now: Instant) -> Vec<ConnectionId> {
+        let mut found = Vec::new();
+        for (key, peer) in self.map.range(self.own..) {
+            if let [older, newer] = &peer.connections[..]
+                && newer.duplicates(older, now)
+            {
+                found.push((*key, newer.id));
+            }
+        }
+        for (key, id) in &found {
+            self.disconnected(now, key, *id);
+        }
+        found.into_iter().map(|(_, id)| id).collect()
     }
 
     /// Returns the connections to ping now.

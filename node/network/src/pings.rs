@@ -3,6 +3,9 @@
 //!
 //! A ping is 32 arbitrary bytes, which the peer sends back. A new connection pings at once. There is no timeout here: the
 //! service closes a connection that shows no sign of life.
+//!
+//! This node's pings begin with [`MARK`] and a [`ProcessId`], so a peer can tell two connections of one process from two
+//! processes with one key. Release 0.5 sends random bytes only.
 
 use std::{
     collections::VecDeque,
@@ -24,15 +27,42 @@ use libp2p::{
     },
 };
 
+use super::connection::ProcessId;
+
 type Payload = [u8; 32];
 
+const MARK: &[u8; 8] = b"axolotl/";
+
+/// Events of [`Pings`].
+#[derive(Debug)]
+pub(crate) enum PingEvent {
+    /// A ping of this node was answered, or has failed.
+    Ended(Event),
+    /// The first ping on a connection has named its sender.
+    Named(PeerId, ConnectionId, ProcessId),
+}
+
+/// Events from the handler to the behaviour.
+#[derive(Debug)]
+pub(crate) enum PingReport {
+    Ended(Result<Duration, Failure>),
+    Named(ProcessId),
+}
+
 /// Pings on all connections.
-#[derive(Default)]
 pub(crate) struct Pings {
-    pending: VecDeque<ToSwarm<Event, ()>>,
+    own: ProcessId,
+    pending: VecDeque<ToSwarm<PingEvent, ()>>,
 }
 
 impl Pings {
+    pub(crate) fn new(own: ProcessId) -> Self {
+        Self {
+            own,
+            pending: VecDeque::new(),
+        }
+    }
+
     /// Sends a ping. An event follows, unless the connection ends or stays silent.
     pub(crate) fn send(&mut self, peer_id: PeerId, connection: ConnectionId) {
         self.pending.push_back(ToSwarm::NotifyHandler {
@@ -45,7 +75,7 @@ impl Pings {
 
 impl NetworkBehaviour for Pings {
     type ConnectionHandler = PingHandler;
-    type ToSwarm = Event;
+    type ToSwarm = PingEvent;
 
     fn handle_established_inbound_connection(
         &mut self,
@@ -54,7 +84,7 @@ impl NetworkBehaviour for Pings {
         _: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<PingHandler, ConnectionDenied> {
-        Ok(PingHandler::new())
+        Ok(PingHandler::new(self.own))
     }
 
     fn handle_established_outbound_connection(
@@ -65,7 +95,7 @@ impl NetworkBehaviour for Pings {
         _: Endpoint,
         _: PortUse,
     ) -> Result<PingHandler, ConnectionDenied> {
-        Ok(PingHandler::new())
+        Ok(PingHandler::new(self.own))
     }
 
     fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
@@ -74,16 +104,20 @@ impl NetworkBehaviour for Pings {
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
-        result: Result<Duration, Failure>,
+        report: PingReport,
     ) {
-        self.pending.push_back(ToSwarm::GenerateEvent(Event {
-            peer,
-            connection,
-            result,
-        }));
+        let event = match report {
+            PingReport::Ended(result) => PingEvent::Ended(Event {
+                peer,
+                connection,
+                result,
+            }),
+            PingReport::Named(process) => PingEvent::Named(peer, connection, process),
+        };
+        self.pending.push_back(ToSwarm::GenerateEvent(event));
     }
 
-    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, ()>> {
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<PingEvent, ()>> {
         self.pending.pop_front().map_or(Poll::Pending, Poll::Ready)
     }
 }
@@ -99,16 +133,21 @@ enum Outbound {
 
 /// Pings on one connection.
 pub(crate) struct PingHandler {
+    own: ProcessId,
     is_due: bool,
+    /// Whether a ping of the peer was answered.
+    has_answered: bool,
     outbound: Outbound,
     /// Answers the next ping on the peer's newest stream.
-    inbound: Option<BoxFuture<'static, io::Result<Stream>>>,
+    inbound: Option<BoxFuture<'static, io::Result<(Stream, Payload)>>>,
 }
 
 impl PingHandler {
-    fn new() -> Self {
+    fn new(own: ProcessId) -> Self {
         Self {
+            own,
             is_due: true,
+            has_answered: false,
             outbound: Outbound::Closed,
             inbound: None,
         }
@@ -117,7 +156,7 @@ impl PingHandler {
 
 impl ConnectionHandler for PingHandler {
     type FromBehaviour = ();
-    type ToBehaviour = Result<Duration, Failure>;
+    type ToBehaviour = PingReport;
     type InboundProtocol = ReadyUpgrade<StreamProtocol>;
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
     type InboundOpenInfo = ();
@@ -136,7 +175,17 @@ impl ConnectionHandler for PingHandler {
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, (), Self::ToBehaviour>> {
         while let Some(Poll::Ready(answered)) = self.inbound.as_mut().map(|it| it.poll_unpin(cx)) {
-            self.inbound = answered.ok().map(|stream| answer(stream).boxed());
+            self.inbound = None;
+            let Ok((stream, payload)) = answered else {
+                break;
+            };
+            self.inbound = Some(answer(stream).boxed());
+            if !std::mem::replace(&mut self.has_answered, true)
+                && let Some(process) = payload.strip_prefix(MARK).and_then(<[u8]>::first_chunk)
+            {
+                let named = PingReport::Named(ProcessId(*process));
+                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(named));
+            }
         }
         let result = loop {
             match std::mem::replace(&mut self.outbound, Outbound::Closed) {
@@ -148,7 +197,7 @@ impl ConnectionHandler for PingHandler {
                     });
                 }
                 Outbound::Idle(stream) if self.is_due => {
-                    self.outbound = Outbound::Waiting(ping(stream).boxed());
+                    self.outbound = Outbound::Waiting(ping(stream, self.own).boxed());
                 }
                 Outbound::Waiting(mut pong) => match pong.poll_unpin(cx) {
                     Poll::Ready(Ok((stream, rtt))) => {
@@ -169,7 +218,9 @@ impl ConnectionHandler for PingHandler {
             }
         };
         self.is_due = false;
-        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(result))
+        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(PingReport::Ended(
+            result,
+        )))
     }
 
     fn on_connection_event(
@@ -200,23 +251,23 @@ fn other(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
     }
 }
 
-/// Sends a ping, and returns its round trip. The bytes are random, so that a peer cannot answer early and seem near.
-async fn ping(mut stream: Stream) -> io::Result<(Stream, Duration)> {
-    let sent: Payload = random_bytes();
+/// Sends a ping, and returns its round trip. The last bytes are random, so that a peer cannot answer early and seem near.
+async fn ping(mut stream: Stream, own: ProcessId) -> io::Result<(Stream, Duration)> {
+    let sent = [&MARK[..], &own.0, &random_bytes::<16>()].concat();
     stream.write_all(&sent).await?;
     stream.flush().await?;
     let (started, mut echo) = (Instant::now(), Payload::default());
     stream.read_exact(&mut echo).await?;
-    match echo == sent {
+    match sent == echo {
         true => Ok((stream, started.elapsed())),
         false => Err(io::ErrorKind::InvalidData.into()),
     }
 }
 
-async fn answer(mut stream: Stream) -> io::Result<Stream> {
+async fn answer(mut stream: Stream) -> io::Result<(Stream, Payload)> {
     let mut payload = Payload::default();
     stream.read_exact(&mut payload).await?;
     stream.write_all(&payload).await?;
     stream.flush().await?;
-    Ok(stream)
+    Ok((stream, payload))
 }

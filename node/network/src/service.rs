@@ -30,10 +30,11 @@ use super::{
     identity::{is_loopback, peer_id, public_key},
     limits::{
         BOOK_INTERVAL, MAX_RECORD_MESSAGE_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES,
-        MAX_TRANSACTIONS_PER_MESSAGE,
+        MAX_TRANSACTIONS_PER_MESSAGE, QUIET_BEFORE_CLOSE,
     },
     metrics::Metrics,
     peers::{Change, Peers, Traffic},
+    pings::PingEvent,
 };
 
 type Event = SwarmEvent<BehaviourEvent>;
@@ -83,6 +84,8 @@ pub(crate) struct Service {
     banned: Vec<PublicKey>,
     /// Whether a heartbeat has put off a deadline since the timer was set.
     has_heartbeat: bool,
+    /// The last event of a request for blocks, state or transactions.
+    requested: Instant,
     book_written: Instant,
 }
 
@@ -96,6 +99,7 @@ impl Service {
             transactions: 0,
             banned: Vec::new(),
             has_heartbeat: false,
+            requested: Instant::now(),
             book_written: Instant::now(),
         }
     }
@@ -215,6 +219,20 @@ impl Service {
         self.parts.peers.heartbeat(token.read_at, &from);
         self.has_heartbeat = true;
         self.judge(token, Verdict::Accept);
+        self.close_duplicates(Instant::now());
+    }
+
+    /// Closes the second connection of peers that dialled each other at the same moment. What is under way on it is lost, so
+    /// this waits for a heartbeat: they come only while no blocks are decided.
+    fn close_duplicates(&mut self, now: Instant) {
+        let is_waiting = !self.blocks.is_empty() || !self.statuses.is_empty();
+        if is_waiting || now < self.requested + QUIET_BEFORE_CLOSE {
+            return;
+        }
+        for connection in self.parts.peers.take_duplicates(now) {
+            tracing::debug!(%connection, "closing a duplicate connection");
+            self.parts.swarm.close_connection(connection);
+        }
     }
 
     pub(super) fn is_connected(&self, key: &PublicKey) -> bool {
@@ -448,11 +466,22 @@ impl Service {
                 }
             }
             BehaviourEvent::Status(event) => self.on_status(now, event),
-            BehaviourEvent::Sync(event) => self.on_sync(now, event),
-            BehaviourEvent::Transactions(event) => self.on_transactions(now, event),
+            BehaviourEvent::Sync(event) => {
+                self.requested = now;
+                self.on_sync(now, event);
+            }
+            BehaviourEvent::Transactions(event) => {
+                self.requested = now;
+                self.on_transactions(now, event);
+            }
             BehaviourEvent::Identify(event) => self.on_identify(event),
             BehaviourEvent::Kad(event) => self.on_kad(event),
-            BehaviourEvent::Ping(event) => self.on_ping(now, event),
+            BehaviourEvent::Ping(PingEvent::Ended(event)) => self.on_ping(now, event),
+            BehaviourEvent::Ping(PingEvent::Named(peer, connection, process)) => {
+                if let Some(key) = public_key(&peer) {
+                    self.parts.peers.named(&key, connection, process);
+                }
+            }
             BehaviourEvent::Allowed(event) => match event {},
             BehaviourEvent::Limits(event) => match event {},
             BehaviourEvent::Handshakes(event) => match event {},

@@ -437,3 +437,29 @@ fn heartbeats_are_evidence_of_an_exit_unless_they_waited_for_a_paused_process() 
     assert!(is_exit(&[1, 2, 3, 4, 5]));
     assert!(!is_exit(&[1, 6, 6, 6, 6]));
 }
+
+#[test]
+fn one_side_closes_the_second_connection_to_one_process_while_the_first_one_works() {
+    let start = Instant::now();
+    let (low, high) = (key(1).min(key(2)), key(1).max(key(2)));
+    let closed = |(own, other), processes: [Option<u8>; 2], answered: Instant| {
+        let mut peers = Peers::new(own, start, 1, Book::new(Vec::new()));
+        for (id, process) in [1, 2].map(connection).into_iter().zip(processes) {
+            peers.connected(start, &other, id, None);
+            peers.pong(answered, &other, id, Duration::ZERO);
+            if let Some(process) = process {
+                peers.named(&other, id, ProcessId([process; 8]));
+            }
+        }
+        let closed = peers.take_duplicates(start + 3 * SECOND);
+        assert_eq!(peers.can_push(&other), !closed.is_empty());
+        closed
+    };
+    let (same, lately) = ([Some(7); 2], start + 2 * SECOND);
+    assert_eq!(closed((low, high), same, lately), [connection(2)]);
+    assert_eq!(closed((high, low), same, lately), []);
+    assert_eq!(closed((low, high), [Some(7), Some(8)], lately), [], "twins");
+    assert_eq!(closed((low, high), [None; 2], lately), [], "release 0.5");
+    assert_eq!(closed((low, high), same, start), [], "it may be dead");
+    assert_eq!(closed((low, high), same, start + SECOND), []);
+}

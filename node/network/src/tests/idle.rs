@@ -44,3 +44,52 @@ async fn a_peer_is_pinged_only_while_it_sends_no_heartbeats() {
     assert_eq!(observer.network.connected(), [validator.key()]);
     eventually("pings", || async { pongs(&observer) >= saved + 2 }).await;
 }
+
+/// Returns how many connections a node has established, and how many of them have ended.
+fn connections(node: &Node) -> (u64, u64) {
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, &node.metrics).unwrap();
+    let sum = |name: &str| {
+        let lines = text.lines().filter(|line| line.starts_with(name));
+        let values = lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
+        values.sum()
+    };
+    (
+        sum("libp2p_swarm_connections_established_total"),
+        sum("libp2p_swarm_connections_duration_seconds_count"),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_connection_is_closed_while_the_chain_is_idle() {
+    let (mut a, mut b) = pair().await;
+    let address = &b.network.local_addresses()[0];
+    a.network.dial(address).await.unwrap();
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    for sequence in 0_u32.. {
+        assert!(sequence < 300, "{:?}", connections(&a));
+        pace.tick().await;
+        if [&a, &b].map(connections) == [(2, 1); 2] {
+            break;
+        }
+        // Not awaited: one may be lost with the connection.
+        for node in [&mut a, &mut b] {
+            let bytes = [&node.key().0[..], &sequence.to_le_bytes()].concat();
+            node.network.publish_directly(bytes).unwrap();
+            while let Ok(event) = node.events.try_recv() {
+                match event {
+                    NetworkEvent::Consensus { token, .. } => node.network.accept_heartbeat(token),
+                    event => assert!(!matches!(event, NetworkEvent::Disconnected(_))),
+                }
+            }
+        }
+    }
+    for node in [&a, &b] {
+        assert_eq!(node.network.peers()[0].closed_at, None, "no exit");
+        let bytes = [&b"after"[..], &node.key().0].concat();
+        node.network.publish_directly(bytes).unwrap();
+    }
+    for node in [&mut a, &mut b] {
+        while !node.expect_consensus().await.1.starts_with(b"after") {}
+    }
+}
