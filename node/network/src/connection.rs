@@ -41,6 +41,11 @@ impl Connection {
         }
     }
 
+    /// Returns the time of the last sign of life, or of the start.
+    pub(crate) fn alive_at(&self) -> Instant {
+        self.alive_at
+    }
+
     /// Returns when the connection counts as dead, unless there is a sign of life before.
     pub(crate) fn overdue_at(&self) -> Instant {
         self.alive_at + PONG_OVERDUE

@@ -228,6 +228,7 @@ pub struct PeerInfo {
 pub(crate) enum Command {
     PublishConsensus(Vec<u8>),
     PublishDirectly(Vec<u8>),
+    PublishHeartbeat(Vec<u8>),
     PublishTransactions(Vec<u8>),
     PublishRecord(Vec<u8>),
     SendTransactions(PublicKey, Vec<Bytes>),
@@ -301,6 +302,18 @@ impl Network {
     pub fn publish_directly(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
         match self.is_short(&bytes) {
             true => self.offer(Command::PublishDirectly(bytes), "consensus_out"),
+            false => self.publish_consensus(bytes),
+        }
+    }
+
+    /// Gossips a heartbeat of consensus: like [`Network::publish_directly`], but it is not announced afterwards while every
+    /// connection works.
+    ///
+    /// # Errors
+    /// As [`Network::publish_consensus`].
+    pub fn publish_heartbeat(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
+        match self.is_short(&bytes) {
+            true => self.offer(Command::PublishHeartbeat(bytes), "consensus_out"),
             false => self.publish_consensus(bytes),
         }
     }

@@ -113,6 +113,8 @@ pub const MAX_OPEN_REQUESTS: usize = 1_024;
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between a heartbeat and the next ping. Consensus sends a heartbeat every second while no block is decided.
 pub const HEARTBEAT_LATE: Duration = Duration::from_millis(1_200);
+/// A peer without a sign of life for so long may not get this node's heartbeats, which are then relayed.
+pub const DOUBTED_AFTER: Duration = Duration::from_millis(1_500);
 /// Longest pause between a pong and the next ping: heartbeats measure no round trip, and prove only one direction.
 pub const PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// A connection without a sign of life for so long is closed. Until then, half of what is sent to a peer that came back goes

@@ -16,10 +16,10 @@ use super::{
     identity::{address_of, is_unspecified, strip_peer},
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
-        FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS, MAX_DIALS_PER_TICK,
-        PONG_BEFORE_CLOSE, PONG_FRESH, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S, REQUESTS_PER_S,
-        STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S,
-        TRANSACTION_MESSAGES_PER_S,
+        DOUBTED_AFTER, FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS,
+        MAX_DIALS_PER_TICK, PONG_BEFORE_CLOSE, PONG_FRESH, RECORD_BYTES_PER_S,
+        RECORD_MESSAGES_PER_S, REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK,
+        TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
 };
@@ -432,6 +432,19 @@ impl Peers {
     pub(crate) fn reaches(&self, key: &PublicKey) -> bool {
         let peer = self.map.get(key);
         peer.is_some_and(|peer| peer.allowed && !peer.connections.is_empty())
+    }
+
+    /// Returns whether every connection has just shown a sign of life.
+    pub(crate) fn hears_all(&self, now: Instant) -> bool {
+        let mut all = self.map.values().flat_map(|peer| &peer.connections);
+        all.all(|open| now <= open.alive_at() + DOUBTED_AFTER)
+    }
+
+    /// Returns whether a peer has its heartbeats relayed when it doubts a connection. Release 0.5, whose pings name no
+    /// process, relies on announcements instead.
+    pub(crate) fn relays_in_doubt(&self, key: &PublicKey) -> bool {
+        let is_named = |peer: &Peer| peer.connections.iter().all(|open| open.process.is_some());
+        self.map.get(key).is_some_and(is_named)
     }
 
     /// Peers that may connect now.

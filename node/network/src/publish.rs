@@ -1,5 +1,7 @@
 //! The service's side of gossip that this node sends.
 
+use std::time::Instant;
+
 use libp2p::gossipsub;
 
 use super::{identity::public_key, service::Service};
@@ -11,6 +13,31 @@ impl Service {
         let (direct, relayed) = (topics.consensus_direct.hash(), topics.consensus.hash());
         let topic = self.choose(direct, relayed);
         self.publish(topic, bytes, "consensus");
+    }
+
+    /// Publishes a heartbeat. Nobody announces a direct one, so it is relayed as soon as a connection is in doubt: a peer that
+    /// alone saw the connection end would otherwise take this node for exited.
+    pub(super) fn publish_heartbeat(&mut self, bytes: Vec<u8>) {
+        let topics = &self.parts.topics;
+        let (direct, relayed) = (topics.consensus_direct.hash(), topics.consensus.hash());
+        let topic = match self.parts.peers.hears_all(Instant::now()) {
+            true => self.choose(direct.clone(), relayed),
+            false => relayed,
+        };
+        let is_direct = topic == direct;
+        if let Some(id) = self
+            .publish(topic, bytes, "consensus")
+            .filter(|_| is_direct)
+        {
+            // The only way to take a message out of the cache from which gossip announces; it is queued by now.
+            let own = *self.parts.swarm.local_peer_id();
+            let gossip = &mut self.behaviour().gossip.inner;
+            gossip.report_message_validation_result(
+                &id,
+                &own,
+                gossipsub::MessageAcceptance::Ignore,
+            );
+        }
     }
 
     /// Publishes a batch of transactions in the same way.
@@ -50,9 +77,10 @@ impl Service {
         topic: gossipsub::TopicHash,
         bytes: Vec<u8>,
         kind: &'static str,
-    ) {
+    ) -> Option<gossipsub::MessageId> {
         use gossipsub::PublishError::{AllQueuesFull, Duplicate, NoPeersSubscribedToTopic};
-        match self.behaviour().gossip.inner.publish(topic, bytes) {
+        let published = self.behaviour().gossip.inner.publish(topic, bytes);
+        match &published {
             Ok(_) => self.parts.metrics.published(kind),
             // Alone, or not yet connected: senders repeat what matters.
             Err(NoPeersSubscribedToTopic) => self.parts.metrics.published("no_peers"),
@@ -65,5 +93,6 @@ impl Service {
                 tracing::warn!(%error, kind, "cannot send a gossip message");
             }
         }
+        published.ok()
     }
 }

@@ -157,6 +157,7 @@ impl Service {
                 self.publish(topic, bytes, "consensus");
             }
             Command::PublishDirectly(bytes) => self.publish_directly(bytes),
+            Command::PublishHeartbeat(bytes) => self.publish_heartbeat(bytes),
             Command::PublishTransactions(bytes) => self.publish_transactions(bytes),
             Command::PublishRecord(bytes) => {
                 let topic = self.parts.topics.records.hash();
@@ -218,7 +219,11 @@ impl Service {
         };
         self.parts.peers.heartbeat(token.read_at, &from);
         self.has_heartbeat = true;
-        self.judge(token, Verdict::Accept);
+        // Gossip announces only what is accepted.
+        match token.is_direct && self.parts.peers.relays_in_doubt(&from) {
+            true => self.judge(token, Verdict::Ignore),
+            false => self.judge(token, Verdict::Accept),
+        }
         self.close_duplicates(Instant::now());
     }
 

@@ -463,3 +463,14 @@ fn one_side_closes_the_second_connection_to_one_process_while_the_first_one_work
     assert_eq!(closed((low, high), same, start), [], "it may be dead");
     assert_eq!(closed((low, high), same, start + SECOND), []);
 }
+
+#[test]
+fn heartbeats_need_announcements_from_release_0_5_and_a_relay_once_a_connection_is_late() {
+    let start = Instant::now();
+    let mut peers = answering(start);
+    assert!(!peers.relays_in_doubt(&key(1)));
+    peers.named(&key(1), connection(1), ProcessId([7; 8]));
+    assert!(peers.relays_in_doubt(&key(1)));
+    assert!(peers.hears_all(start + HEARTBEAT_LATE + TICK));
+    assert!(!peers.hears_all(start + DOUBTED_AFTER + TICK));
+}

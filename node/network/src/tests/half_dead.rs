@@ -150,6 +150,35 @@ async fn half_dead_connection() -> Duration {
     took
 }
 
+/// A validator whose connection was reset on one side only must not look as if it had exited.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_are_relayed_before_a_silent_connection_is_given_up() {
+    let (author, mut witness) = (Node::start(1).await, Node::start(2).await);
+    let cut_off = Node::start(3).await;
+    let relay = Relay::before(&author).await;
+    let nowhere = [(witness.key(), Vec::new()), (cut_off.key(), Vec::new())];
+    author.network.set_allowed(nowhere.into()).await;
+    witness.allow(&[&author]).await;
+    let way = [(author.key(), vec![relay.multiaddr()])];
+    cut_off.network.set_allowed(way.into()).await;
+    author
+        .expect_connected(&[witness.key(), cut_off.key()])
+        .await;
+
+    relay.fate.send_replace(Fate::OneWay);
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    for sequence in 0_u32.. {
+        pace.tick().await;
+        let bytes = sequence.to_le_bytes().to_vec();
+        author.network.publish_heartbeat(bytes).unwrap();
+        let (_, _, token) = witness.expect_consensus().await;
+        assert_eq!(author.network.connected().len(), 2, "given up first");
+        if !token.is_direct {
+            break;
+        }
+    }
+}
+
 /// A validator that comes back while the others still believe in its old connection (rust-libp2p issue 5097).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_passes_both_ways_after_one_side_alone_saw_the_connection_die() {

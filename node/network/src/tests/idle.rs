@@ -20,7 +20,7 @@ async fn pair() -> (Node, Node) {
 /// Passes one heartbeat.
 async fn beat(from: &Node, to: &mut Node, sequence: u32) {
     let bytes = [&from.key().0[..], &sequence.to_le_bytes()].concat();
-    from.network.publish_directly(bytes).unwrap();
+    from.network.publish_heartbeat(bytes).unwrap();
     let (_, _, token) = to.expect_consensus().await;
     to.network.accept_heartbeat(token);
 }
@@ -91,5 +91,33 @@ async fn a_second_connection_is_closed_while_the_chain_is_idle() {
     }
     for node in [&mut a, &mut b] {
         while !node.expect_consensus().await.1.starts_with(b"after") {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_direct_heartbeat_is_not_offered_to_others() {
+    let (a, mut b) = pair().await;
+    let mut c = Node::start(3).await;
+    b.allow(&[&a, &c]).await;
+    c.allow(&[&b]).await;
+    b.expect_connected(&[a.key(), c.key()]).await;
+    c.expect_connected(&[b.key()]).await;
+    // By the second pong the peer has long named its process.
+    eventually("pings", || async { pongs(&a) >= 2 }).await;
+    for sequence in 0_u32.. {
+        let bytes = sequence.to_le_bytes().to_vec();
+        a.network.publish_heartbeat(bytes).unwrap();
+        let (_, _, token) = b.expect_consensus().await;
+        // On a busy machine a pong may be late.
+        if token.is_direct {
+            b.network.accept_heartbeat(token);
+            break;
+        }
+    }
+    for vote in [b"first", b"later"] {
+        a.network.publish_directly(vote.to_vec()).unwrap();
+        let (_, _, token) = b.expect_consensus().await;
+        b.network.accept(token);
+        assert_eq!(&c.expect_consensus().await.1[..], vote);
     }
 }

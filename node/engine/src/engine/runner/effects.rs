@@ -43,7 +43,11 @@ impl Runner {
                 }
                 Effect::Flush => self.log.sync()?,
                 Effect::Broadcast(message) => self.broadcast(&message),
-                Effect::Heartbeat(signed) => self.send_directly("heartbeat", signed.encode()),
+                Effect::Heartbeat(signed) => {
+                    if let Err(error) = self.network.publish_heartbeat(signed.encode()) {
+                        tracing::debug!(%error, "a heartbeat was not sent");
+                    }
+                }
                 Effect::SetTimer { id, after } => self.timers.set(id, since(self.start) + after),
                 Effect::CancelTimer(id) => self.timers.cancel(id),
                 Effect::BuildBlock {
