@@ -24,12 +24,14 @@ use axolotl_service::{
 use bytes::Bytes;
 use reqwest::{
     RequestBuilder, Response, StatusCode,
-    header::{CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH},
+    header::{ACCEPT, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH},
 };
 use serde::{Deserialize, de::DeserializeOwned};
+use tokio::sync::Notify;
 
 use crate::{
     call::request,
+    feed::{FEED_TIMEOUT, FEED_TYPE, Feed},
     nodes::Node,
     reply::{Reply, Silence},
 };
@@ -394,6 +396,34 @@ impl Client {
             };
         }
         outcome
+    }
+
+    /// Opens the feed of a node that can be called. It records the node's head, and ends unless the node stays ready.
+    pub(crate) fn node_feed(&self, node: &Arc<Node>, ended: Arc<Notify>) -> Option<Feed> {
+        let (address, genesis) = (node.address()?, self.genesis()?);
+        let body = request("1", "axolotl_status", &serde_json::json!([]));
+        let request = self.post(&address, body).header(PREFER_HEADER, MINIMAL);
+        let sent = request
+            .header(ACCEPT, FEED_TYPE)
+            .timeout(FEED_TIMEOUT)
+            .send();
+        let node = Arc::clone(node);
+        let take = move |line: &[u8]| {
+            let Ok(status): Result<NodeStatus, _> = json::from_slice(line) else {
+                return false;
+            };
+            let expected = node.place.peer_id.as_ref();
+            let holds = expected.is_none_or(|peer_id| *peer_id == status.peer_id)
+                && status.genesis_hash == Some(genesis)
+                && status.ready
+                && !status.syncing;
+            if holds {
+                node.set_oldest(status.oldest_block, status.origin);
+                node.note_head(HeadMark::new(&genesis, status.epoch, status.height));
+            }
+            holds
+        };
+        Some(Feed::open(async { sent.await.ok() }, take, ended))
     }
 
     /// Asks one replica of the registry for its status. The next poll asks the next one if this fails: trying them all now

@@ -3,7 +3,7 @@
 //! Purpose: a wallet or program keeps one URL while nodes fail and are replaced, and notices nothing.
 //!
 //! ```text
-//! process, http, websocket, watch           entry points; `watch` polls registry and nodes
+//! process, http, websocket, watch           entry points; `watch` follows registry and nodes
 //! gateway                                   dispatches each call
 //! admission, shedder, ticket                sheds transactions under overload
 //! submit, batch, receipts, nonce_cache      sends and their receipts
@@ -11,6 +11,7 @@
 //! history                                   blocks below the origin, from a node of the old chain
 //! relay                                     routing and failover
 //! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
+//! feed                                      a response that stays open, in place of polls
 //! nodes, sent, pin                          what is known of nodes, transactions and chain
 //! ```
 //!
@@ -38,6 +39,7 @@ mod call;
 mod client;
 mod config;
 mod dev;
+mod feed;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

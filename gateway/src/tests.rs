@@ -1,6 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
 mod batches;
+mod feeds;
 mod heads;
 mod history;
 mod hostile;

@@ -1,4 +1,4 @@
-//! Polls registry and nodes, keeps the pin on disk, and reports warnings.
+//! Follows registry and nodes, keeps the pin on disk, and reports warnings. A server is polled unless its [`Feed`] is live.
 
 use std::{
     path::PathBuf,
@@ -8,11 +8,12 @@ use std::{
 
 use axolotl_service::{basic_auth::redacted, registry_urls::RegistryUrls, tls::Expiry};
 use futures::future::{OptionFuture, join, join_all};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
 use crate::{
     client::{CachedList, Probe, STATUS_TIMEOUT},
     config::Config,
+    feed::Feed,
     gateway::Gateway,
     history::monitor,
     nodes::{Node, Place},
@@ -44,6 +45,9 @@ pub(crate) struct Watch {
     /// Nodes from the registry; they stay while it is down.
     listed: Vec<Place>,
     cached: CachedList,
+    /// At most one for each node that is ready.
+    feeds: Vec<(Arc<Node>, Feed)>,
+    feed_ended: Arc<Notify>,
     saved: Option<Pin>,
     /// Nodes that the registry does not count as healthy either: it reports those.
     down: Vec<String>,
@@ -75,6 +79,8 @@ impl Watch {
             named: named.collect(),
             listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
             cached: None,
+            feeds: Vec::new(),
+            feed_ended: Arc::default(),
             saved,
             down: Vec::new(),
             conditions: Vec::new(),
@@ -91,6 +97,7 @@ impl Watch {
         loop {
             let started = Instant::now();
             let mut warnings = self.poll().await;
+            self.open_feeds();
             warnings.extend(self.save().await.err());
             warnings.extend(
                 self.certificate
@@ -114,6 +121,7 @@ impl Watch {
             tokio::select! {
                 biased;
                 () = self.gateway.closing.cancelled() => return,
+                () = self.feed_ended.notified() => {}
                 () = sleep(pause) => {}
             }
         }
@@ -124,7 +132,13 @@ impl Watch {
         // Read first: a registry that answers just before its genesis is not one that lost it.
         let pinned = relay.client.genesis();
         let nodes = relay.nodes.all();
-        let probes = join_all(nodes.iter().map(|node| probe(relay, node)));
+        let is_fed = |node: &Arc<Node>| {
+            let is_its_feed = |(of, feed): &(_, Feed)| Arc::ptr_eq(of, node) && feed.is_live();
+            // A failed call makes it unready.
+            node.is_ready() && self.feeds.iter().any(is_its_feed)
+        };
+        let unfed = nodes.iter().filter(|node| !is_fed(node));
+        let probes = join_all(unfed.map(|node| probe(relay, node)));
         let status = self.registry.as_ref().map(|urls| {
             relay
                 .client
@@ -148,6 +162,20 @@ impl Watch {
         }
         let is_news = |warning: &Warning| !matches!(warning, Warning::NodeUnreachable { node, .. } if self.down.contains(node));
         warnings.into_iter().flatten().filter(is_news).collect()
+    }
+
+    fn open_feeds(&mut self) {
+        let relay = &self.gateway.relay;
+        let is_wanted = |node: &Node| node.is_ready() && node.address().is_some();
+        self.feeds
+            .retain(|(node, feed)| is_wanted(node) && !feed.is_spent());
+        for node in relay.nodes.all().iter().filter(|node| is_wanted(node)) {
+            if !self.feeds.iter().any(|(of, _)| Arc::ptr_eq(of, node))
+                && let Some(feed) = relay.client.node_feed(node, Arc::clone(&self.feed_ended))
+            {
+                self.feeds.push((Arc::clone(node), feed));
+            }
+        }
     }
 
     async fn follow(&self) {

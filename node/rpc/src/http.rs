@@ -51,7 +51,7 @@ use super::{
     groups::MAX_JOBS,
     heads, merged,
     params::Params,
-    response, snapshot,
+    response, snapshot, status_feed,
     websocket::Socket,
 };
 
@@ -215,12 +215,17 @@ async fn handle(
     };
     let is_minimal = prefers_minimal(request.headers());
     let forwarded_for = forwarded_for(request.headers());
+    let is_feed = is_minimal && status_feed::is_accepted(request.headers());
     let asked = request.extensions().get::<RequestId>().cloned();
     let is_merged = request.headers().contains_key(MERGED_HEADER);
     let body = match read_body(&rpc, request).await {
         Ok(body) => body,
         Err(refusal) => return refusal,
     };
+    // Its connection does not count as busy, so it gives way to clients.
+    if is_feed && let Some(feed) = status_feed::answer(&rpc, &grant, &body) {
+        return feed;
+    }
     let client = connection.as_ref().map(|connection| connection.address());
     let caller = Caller {
         request: asked,

@@ -10,7 +10,7 @@
 //! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
 //! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
 //! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` and
-//! `block_stream` serve backups on the same port.
+//! `block_stream` serve backups on the same port, and `status_feed` keeps gateways up to date.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -43,6 +43,7 @@ mod response;
 mod snapshot;
 mod source;
 mod state;
+mod status_feed;
 #[cfg(test)]
 mod tests;
 mod trace_memory;

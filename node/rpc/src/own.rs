@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use alloy_primitives::{U64, keccak256};
-use axolotl_common::{Approval, Epoch, Hash, Member, QuorumRule, authority::MAX_OFFLINE_KEYS};
+use axolotl_common::{
+    Approval, Epoch, Hash, Member, QuorumRule, authority::MAX_OFFLINE_KEYS,
+    registry_api::NodeSelfStatus,
+};
 use axolotl_ledger::block::miner_of;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -59,7 +62,11 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     if !rpc.caller.is_minimal {
         return rpc.json(&status);
     }
-    // What a gateway's probe reads.
+    rpc.json(&minimal_status(&status))
+}
+
+/// Returns what a gateway reads of a status.
+pub(super) fn minimal_status(status: &NodeSelfStatus) -> Value {
     let mut minimal = json!({
         "peer_id": status.peer_id,
         "chain_id": status.chain_id,
@@ -73,7 +80,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     if !status.origin.is_zero() {
         minimal["origin"] = json!(status.origin);
     }
-    rpc.json(&minimal)
+    minimal
 }
 
 /// `axolotl_getCommitCertificate`: the votes that make a block final; `null` for block 0, for blocks

@@ -11,7 +11,7 @@ use axolotl_common::registry_api::ReadLoad;
 const MAX_TIMES: usize = 1_024;
 /// Beginning of the methods that hand in transactions: these go to validators.
 const SENDS: &str = "eth_send";
-/// The method by which gateways ask a node for its own state, twice a second each.
+/// The method by which gateways ask a node for its own state.
 const STATUS: &str = "axolotl_status";
 
 #[derive(Debug, Default)]

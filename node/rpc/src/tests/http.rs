@@ -631,6 +631,41 @@ async fn the_minimal_status_is_the_part_that_a_gateway_reads() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn the_status_feed_has_changes_and_empty_lines_and_ends_with_the_server() {
+    let server = Server::start(RpcLimits::default());
+    let client = axolotl_service::http_client::builder()
+        .no_proxy()
+        .build()
+        .unwrap();
+    let ask = async |call: &'static str| {
+        let request = client.post(format!("http://{}/", server.address));
+        let request = request.header("prefer", "return=minimal").timeout(DEADLINE);
+        let request = request.header("accept", "application/x-ndjson");
+        request.body(call).send().await.unwrap()
+    };
+    let other = ask(BLOCK_NUMBER).await;
+    assert_eq!(other.headers()["content-type"], "application/json");
+
+    let mut feed = ask(r#"{"jsonrpc":"2.0","id":1,"method":"axolotl_status","params":[]}"#).await;
+    assert_eq!(feed.headers()["content-type"], "application/x-ndjson");
+    let mut text = String::new();
+    for awaited in ["}\n\n", r#""syncing":true"#] {
+        while !text.contains(awaited) {
+            let chunk = feed.chunk().await.unwrap().unwrap();
+            text.push_str(std::str::from_utf8(&chunk).unwrap());
+        }
+        let syncing = &server.fixture.syncing;
+        syncing.store(true, std::sync::atomic::Ordering::SeqCst);
+    }
+    server.stop().await;
+    text.push_str(&feed.text().await.unwrap());
+    let statuses = text.lines().filter(|line| !line.is_empty());
+    let syncing =
+        statuses.map(|line| serde_json::from_str::<Value>(line).unwrap()["syncing"].take());
+    assert_eq!(syncing.collect::<Vec<_>>(), [false, true], "{text}");
+}
+
 mod timed {
     use super::*;
 
