@@ -426,6 +426,35 @@ impl Client {
         Some(Feed::open(async { sent.await.ok() }, take, ended))
     }
 
+    /// Opens the feed of the registry, which ends when the list with this tag is outdated.
+    pub(crate) fn registry_feed(
+        &self,
+        urls: &RegistryUrls,
+        token_file: Option<&Path>,
+        tag: HeaderValue,
+        ended: Arc<Notify>,
+    ) -> Option<Feed> {
+        let token = token_file.map(read_plain_token).transpose().ok()?;
+        let (http, urls) = (self.registry.clone(), urls.clone());
+        let request = move |url: &str| {
+            let request = http
+                .get(format!("{url}/status"))
+                .header(PREFER_HEADER, MINIMAL)
+                .header(IF_NONE_MATCH, tag.clone())
+                .header(ACCEPT, FEED_TYPE)
+                .timeout(FEED_TIMEOUT);
+            match &token {
+                Some(token) => request.bearer_auth(token.reveal()),
+                None => request,
+            }
+        };
+        let response = async move {
+            let sent = urls.send(Retry::Never, STATUS_TIMEOUT, request).await;
+            sent.ok().map(|(_, response)| response)
+        };
+        Some(Feed::open(response, |_| false, ended))
+    }
+
     /// Asks one replica of the registry for its status. The next poll asks the next one if this fails: trying them all now
     /// would delay the probes of nodes, which may have failed with the same machine.
     pub(crate) async fn registry_status(

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use axolotl_common::Hash;
 use axolotl_service::{basic_auth::redacted, registry_urls::RegistryUrls, tls::Expiry};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
@@ -47,6 +48,8 @@ pub(crate) struct Watch {
     cached: CachedList,
     /// At most one for each node that is ready.
     feeds: Vec<(Arc<Node>, Feed)>,
+    /// While it is live, the cached list holds.
+    registry_feed: Option<Feed>,
     feed_ended: Arc<Notify>,
     saved: Option<Pin>,
     /// Nodes that the registry does not count as healthy either: it reports those.
@@ -80,6 +83,7 @@ impl Watch {
             listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
             cached: None,
             feeds: Vec::new(),
+            registry_feed: None,
             feed_ended: Arc::default(),
             saved,
             down: Vec::new(),
@@ -139,15 +143,24 @@ impl Watch {
         };
         let unfed = nodes.iter().filter(|node| !is_fed(node));
         let probes = join_all(unfed.map(|node| probe(relay, node)));
-        let status = self.registry.as_ref().map(|urls| {
-            relay
-                .client
-                .registry_status(urls, self.token_file.as_deref(), &mut self.cached)
-        });
+        let is_live = self.registry_feed.as_ref().is_some_and(Feed::is_live);
+        let fed = self.cached.as_ref().filter(|_| is_live);
+        let fed = fed.map(|(_, list)| list.clone());
+        let status = self
+            .registry
+            .as_ref()
+            .filter(|_| fed.is_none())
+            .map(|urls| {
+                relay
+                    .client
+                    .registry_status(urls, self.token_file.as_deref(), &mut self.cached)
+            });
         let (mut warnings, status) = join(probes, OptionFuture::from(status)).await;
-        match status {
+        match status.or(fed.map(Ok)) {
             None => {}
             Some(Ok(status)) => {
+                self.open_registry_feed(pinned);
+                let relay = &self.gateway.relay;
                 let down = status.nodes.values().filter(|node| !node.is_healthy);
                 self.down = down.map(|node| node.id.to_string()).collect();
                 let callable = relay.nodes.callable();
@@ -162,6 +175,19 @@ impl Watch {
         }
         let is_news = |warning: &Warning| !matches!(warning, Warning::NodeUnreachable { node, .. } if self.down.contains(node));
         warnings.into_iter().flatten().filter(is_news).collect()
+    }
+
+    /// Opens a feed for the cached list, once that is of the pinned chain: a list from before the genesis must never be late.
+    fn open_registry_feed(&mut self, pinned: Option<Hash>) {
+        if self.registry_feed.as_ref().is_none_or(Feed::is_spent)
+            && let Some((urls, (tag, list))) = self.registry.as_ref().zip(self.cached.as_ref())
+            && pinned.is_some()
+            && list.genesis_hash == pinned
+        {
+            let (token_file, ended) = (self.token_file.as_deref(), Arc::clone(&self.feed_ended));
+            let client = &self.gateway.relay.client;
+            self.registry_feed = client.registry_feed(urls, token_file, tag.clone(), ended);
+        }
     }
 
     fn open_feeds(&mut self) {

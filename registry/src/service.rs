@@ -285,6 +285,11 @@ impl Registry {
         self.0.outside.streams.subscribe()
     }
 
+    /// Returns a number that grows whenever the nodes, their addresses or their states may have changed.
+    pub(crate) fn revision(&self) -> u64 {
+        self.0.outside.revision.load(Ordering::Relaxed)
+    }
+
     /// Uses core and store under the lock.
     fn locked<T>(
         &self,

@@ -565,7 +565,21 @@ async fn the_minimal_status_changes_with_the_nodes_and_not_with_their_heights() 
     assert_eq!(api.beat(&key(1), &beat(1, 2, 2)).await.status, 200);
     assert_eq!(again().await.unwrap().status, 304);
 
+    let feed = || {
+        let request = minimal().header("if-none-match", tag.clone());
+        let request = request.header("accept", "application/x-ndjson");
+        request.timeout(crate::support::DEADLINE).send()
+    };
+    let mut unchanged = feed().await.unwrap();
+    assert_eq!(unchanged.headers()["content-type"], "application/x-ndjson");
+    for _ in 0..2 {
+        assert!(unchanged.chunk().await.unwrap().is_some());
+    }
+
     api.register(&key(5), &request(5)).await;
+    assert_eq!(unchanged.text().await.unwrap().trim(), "", "it ends");
+    let modified = feed().await.unwrap();
+    assert_eq!(modified.headers()["content-type"], "application/json");
     let list: NodeList = again().await.unwrap().json();
     assert_eq!(list.nodes.len(), 5);
     assert_eq!(list, api.get("/status").await.json::<NodeList>());

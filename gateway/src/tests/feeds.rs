@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use axum::body::Body;
+use axum::{body::Body, routing::get};
 use futures::stream;
 use tokio::sync::watch;
 
@@ -121,4 +121,38 @@ async fn a_node_whose_feed_says_that_it_is_cut_off_is_lost() {
     fed.node.chain().is_alone = true;
     fed.line.send_replace(status(6, false));
     until("it is lost", || fed.lost() == 1).await;
+}
+
+#[tokio::test]
+async fn the_registry_is_polled_again_when_its_feed_ends() {
+    let (first, second) = (Node::start(5), Node::start(5));
+    let list = |nodes: &[(&str, &Node)]| {
+        let listed =
+            |(id, node): &(&str, &Node)| ((*id).to_owned(), registry::listed(id, node, true));
+        registry::status(Value::Object(nodes.iter().map(listed).collect()))
+    };
+    let (lists, current) = watch::channel(list(&[("node1", &first)]));
+    let (line, lines) = watch::channel(Some(String::new()));
+    let polls = Arc::<AtomicUsize>::default();
+    let counted = Arc::clone(&polls);
+    let route = async move |headers: HeaderMap| {
+        if wants_feed(&headers) {
+            return feed(lines);
+        }
+        counted.fetch_add(1, Ordering::Relaxed);
+        let list = current.borrow().clone();
+        ([("etag", "\"1\"")], Json(list)).into_response()
+    };
+    let (address, _, _) = serve(Router::new().route("/status", get(route)));
+    let client = Client::with(&[], |args| {
+        args.registry = format!("http://{address}").parse().ok();
+    })
+    .await;
+    until_not_polled(&client, &polls).await;
+    let nodes = &client.gateway.relay.nodes;
+    assert_eq!(nodes.count(), 1);
+
+    lists.send_replace(list(&[("node1", &first), ("node2", &second)]));
+    line.send_replace(None);
+    until("the new node is found", || nodes.count() == 2).await;
 }

@@ -6,7 +6,7 @@ use axum::routing::get;
 use super::*;
 
 /// Returns a node as the registry lists it.
-fn listed(id: &str, node: &Node, approved: bool) -> Value {
+pub(super) fn listed(id: &str, node: &Node, approved: bool) -> Value {
     json!({
         "id": id, "role": "observer", "approved": approved, "rpc_url": format!("http://{}", node.address), "peer_id": "any",
         "address": "", "port": 0, "addresses": [], "http_url": "", "state": "healthy", "is_healthy": true, "is_leader": false,
@@ -15,7 +15,7 @@ fn listed(id: &str, node: &Node, approved: bool) -> Value {
     })
 }
 
-fn status(nodes: Value) -> Value {
+pub(super) fn status(nodes: Value) -> Value {
     json!({
         "nodes": nodes, "genesis_hash": Hash([1; 32]),
         "total_nodes": 2, "healthy_nodes": 2, "min_nodes": 1, "max_nodes": 1, "target_nodes": 1, "consensus_possible": true,

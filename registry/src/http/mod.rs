@@ -38,6 +38,7 @@ mod router;
 pub mod standby;
 mod status;
 mod targets;
+mod unchanged;
 mod upgrades;
 
 pub use backups::BackupConfig;

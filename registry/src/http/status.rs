@@ -9,11 +9,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::{Api, error::ApiError, etag, reader::Reader};
+use super::{Api, error::ApiError, etag, reader::Reader, unchanged};
 
 /// Status of the network
 ///
 /// With `Prefer: return=minimal`, the answer has only the genesis hash and what a gateway needs of each node, and an `ETag`.
+/// With `Accept: application/x-ndjson` too, an answer that is not modified may be a stream of empty lines, which ends once it is.
 #[utoipa::path(
     get, path = "/status", tag = "network",
     responses(
@@ -27,18 +28,22 @@ pub(super) async fn status(
     _reader: Reader,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
+    // Read first: a change during the call must not be missed.
+    let revision = api.registry.revision();
     let status = api.registry.status().await?;
     let vary = (header::VARY, PREFER_HEADER);
     if !prefers_minimal(&headers) {
         return Ok(([vary], Json(status)).into_response());
     }
-    let list = serde_json::to_string(&NodeList::from(status)).expect("its keys are strings");
-    let tag = etag::of(&list);
+    let list = NodeList::from(status);
+    let text = serde_json::to_string(&list).expect("its keys are strings");
+    let tag = etag::of(&text);
     let about = [vary, (header::ETAG, tag.as_str())];
     Ok(if etag::is_cached(&headers, &tag) {
-        (StatusCode::NOT_MODIFIED, about).into_response()
+        unchanged::stream(&api.registry, &headers, list, revision)
+            .unwrap_or_else(|| (StatusCode::NOT_MODIFIED, about).into_response())
     } else {
-        (about, [(header::CONTENT_TYPE, "application/json")], list).into_response()
+        (about, [(header::CONTENT_TYPE, "application/json")], text).into_response()
     })
 }
 

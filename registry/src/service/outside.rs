@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     sync::{
         OnceLock, PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU32},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::{Instant, SystemTime},
 };
@@ -56,6 +56,8 @@ pub(super) struct Outside {
     pub(super) wake_at: watch::Sender<Option<Now>>,
     pub(super) newest_event: watch::Sender<u64>,
     pub(super) streams: watch::Sender<u64>,
+    /// Counts the effects after which the list of nodes may be another one.
+    pub(super) revision: AtomicU64,
     /// Keys of the nodes on record, and whether each is trusted.
     pub(super) known: RwLock<BTreeMap<PublicKey, bool>>,
     pub(super) ending: CancellationToken,
@@ -84,6 +86,7 @@ impl Outside {
             wake_at: watch::Sender::new(None),
             newest_event: watch::Sender::new(0),
             streams: watch::Sender::new(0),
+            revision: AtomicU64::new(0),
             known: RwLock::default(),
             ending: CancellationToken::new(),
             fatal: OnceLock::new(),
@@ -106,6 +109,12 @@ impl Outside {
     ) -> Result<(), StoreError> {
         let mut previous = None;
         for effect in effects {
+            if matches!(
+                effect,
+                Effect::Persist(_) | Effect::Event(_) | Effect::States(_) | Effect::NotifyStreams
+            ) {
+                self.revision.fetch_add(1, Ordering::Relaxed);
+            }
             match effect {
                 Effect::Persist(write) => {
                     store.write(&write)?;
