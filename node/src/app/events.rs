@@ -193,7 +193,7 @@ pub(super) async fn follow(chain: Chain, engine: Engine, sync: SyncHandle) -> an
     }
 }
 
-/// Interval at which readiness is checked.
+/// Interval at which readiness is checked while the node is not ready.
 const INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Updates readiness. A node is ready when it has caught up with its peers and can process a
@@ -218,6 +218,29 @@ pub(super) async fn readiness(
             }
             changed
         });
+        if *readiness.borrow() == Readiness::Ready {
+            until_unready(&node).await;
+            // Its first tick is at once, and is skipped: a moment without readiness is not reported.
+            tick = ticks::every(INTERVAL);
+            tick.tick().await;
+        }
+    }
+}
+
+/// Returns once the node is not ready.
+async fn until_unready(node: &Node) {
+    // For a hang, which has no event. Other checks wake the thread at the same times.
+    let mut tick = ticks::every(2 * INTERVAL);
+    let mut peers = node.network.watch_peers();
+    let (mut engine, mut sync) = (node.engine.status(), node.sync.status());
+    while node.readiness() == Readiness::Ready {
+        // A part that has ended is reported by its own task.
+        tokio::select! {
+            _ = tick.tick() => {}
+            Ok(()) = peers.changed() => {}
+            Ok(()) = engine.changed() => {}
+            Ok(()) = sync.changed() => {}
+        }
     }
 }
 
