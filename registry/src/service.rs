@@ -69,6 +69,8 @@ const STEPS_SHOWN: usize = 20;
 const EVENTS_PER_READ: usize = 100;
 /// Interval between two steps of a recovery while no answers arrive.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(250);
+/// So many steps in a row are skipped at most while there is nothing to recover and no input arrives.
+const MAX_SKIPPED_STEPS: u32 = 3;
 
 /// What the registry needs at its start.
 #[derive(Debug)]
@@ -592,6 +594,7 @@ impl Registry {
 
     /// Watches for a lost quorum and recovers from it, until the registry ends.
     pub async fn run_recovery(self) {
+        let mut skipped = 0;
         loop {
             tokio::select! {
                 biased;
@@ -599,11 +602,33 @@ impl Registry {
                 () = self.0.outside.recover.notified() => {}
                 () = sleep(RECOVERY_INTERVAL) => {}
             }
-            if let Err(error) = self.input(|core, at| core.recover(at)).await {
+            // A node that falls silent is an input too: see `watch_deadlines`.
+            if self.0.outside.is_recovery_idle.load(Ordering::Relaxed)
+                && skipped < MAX_SKIPPED_STEPS
+            {
+                skipped += 1;
+                continue;
+            }
+            skipped = 0;
+            if let Err(error) = self.step_recovery().await {
                 tracing::debug!(%error, "recovery ends with the registry");
                 return;
             }
         }
+    }
+
+    async fn step_recovery(&self) -> Result<(), ServiceError> {
+        self.run(|owned, outside| {
+            let outcome = owned.core.recover(outside.at());
+            let had_effects = !outcome.effects.is_empty();
+            owned.settle(outside, outcome)?;
+            let recovery = owned.core.recovery();
+            let is_busy = had_effects || recovery.is_open() || recovery.shown().is_some();
+            let is_idle = !is_busy && outside.all_healthy.load(Ordering::Relaxed);
+            outside.is_recovery_idle.store(is_idle, Ordering::Relaxed);
+            Ok(())
+        })
+        .await
     }
 
     /// Makes everything durable; the last step before the end.

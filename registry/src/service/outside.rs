@@ -12,6 +12,7 @@ use std::{
 
 use axolotl_common::{
     PublicKey,
+    registry_api::NodeState,
     tokens::{TokenId, TokenKey},
 };
 use axolotl_registry_core::check_access;
@@ -53,6 +54,9 @@ pub(super) struct Outside {
     pub(super) metrics: Metrics,
     pub(super) replan: Notify,
     pub(super) recover: Notify,
+    /// Whether the last input was a step of the recovery that had nothing to do, with all nodes healthy.
+    pub(super) is_recovery_idle: AtomicBool,
+    pub(super) all_healthy: AtomicBool,
     pub(super) wake_at: watch::Sender<Option<Now>>,
     pub(super) newest_event: watch::Sender<u64>,
     pub(super) streams: watch::Sender<u64>,
@@ -83,6 +87,8 @@ impl Outside {
             metrics: Metrics::new(),
             replan: Notify::new(),
             recover: Notify::new(),
+            is_recovery_idle: AtomicBool::new(false),
+            all_healthy: AtomicBool::new(false),
             wake_at: watch::Sender::new(None),
             newest_event: watch::Sender::new(0),
             streams: watch::Sender::new(0),
@@ -107,6 +113,7 @@ impl Outside {
         store: &mut Store,
         effects: Vec<Effect>,
     ) -> Result<(), StoreError> {
+        self.is_recovery_idle.store(false, Ordering::Relaxed);
         let mut previous = None;
         for effect in effects {
             if matches!(
@@ -140,7 +147,11 @@ impl Outside {
                 Effect::WakeAt(at) => {
                     self.wake_at.send_replace(at);
                 }
-                Effect::States(counts) => self.metrics.nodes(&counts),
+                Effect::States(counts) => {
+                    let all_healthy = counts.keys().all(|state| *state == NodeState::Healthy);
+                    self.all_healthy.store(all_healthy, Ordering::Relaxed);
+                    self.metrics.nodes(&counts);
+                }
                 Effect::Count(Count::Heartbeat) => self.metrics.heartbeat(),
                 Effect::Count(Count::Restart) => self.metrics.restart(),
                 Effect::Count(Count::Replacement(took)) => self.metrics.replacement(took),

@@ -554,3 +554,27 @@ async fn what_a_newer_store_made_is_left_alone() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn steps_of_the_recovery_are_skipped_only_without_inputs_and_with_all_nodes_healthy() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
+    let is_idle = || registry.0.outside.is_recovery_idle.load(Ordering::Relaxed);
+    let settle = async || {
+        for _ in 0..2 {
+            registry.step_recovery().await.unwrap();
+        }
+    };
+    settle().await;
+    assert!(is_idle());
+    let observed = registry.observe(Vec::new(), Vec::new(), true).await;
+    assert!(observed.is_ok() && !is_idle());
+
+    let signed = Signed {
+        key: key(1).public(),
+        counter: wall_ms(),
+    };
+    registry.register(signed, None, request(1)).await.unwrap();
+    settle().await;
+    assert!(!is_idle(), "it has sent no heartbeat");
+}
