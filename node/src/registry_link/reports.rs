@@ -30,8 +30,8 @@ use crate::{node::Node, tasks::Tasks, ticks};
 /// Updates and directives that may wait; further updates are dropped, further directives wait in the
 /// stream.
 const QUEUE: usize = 64;
-/// Interval at which the registry is asked for addresses, in addition to the signed list on the
-/// control stream.
+/// Interval at which the registry is asked for addresses while a peer is missing, in addition to the signed
+/// list on the control stream.
 const DISCOVER_INTERVAL: Duration = Duration::from_secs(5);
 /// Shortest pause between two checks for changes.
 const CHANGES_PAUSE: Duration = Duration::from_millis(20);
@@ -104,7 +104,11 @@ impl RegistryLink {
         ));
         let peers = report.peers;
         if this.settings.auto_discover {
-            tasks.spawn(discover(this.client.clone(), Arc::clone(&peers)));
+            tasks.spawn(discover(
+                this.client.clone(),
+                Arc::clone(&report.node),
+                Arc::clone(&peers),
+            ));
         }
         tasks.spawn(watch_blocks(
             this.client.clone(),
@@ -364,10 +368,19 @@ async fn listen(
 }
 
 /// Requests addresses of nodes. The answer is not signed: it admits no key.
-async fn discover(client: RegistryClient, peers: Arc<PeerList>) -> anyhow::Result<()> {
+async fn discover(
+    client: RegistryClient,
+    node: Arc<Node>,
+    peers: Arc<PeerList>,
+) -> anyhow::Result<()> {
     let mut tick = tokio::time::interval(DISCOVER_INTERVAL);
     loop {
         tick.tick().await;
+        // Addresses are needed only to dial. The list is empty until the first peers are admitted.
+        let admitted = node.network.peers();
+        if !admitted.is_empty() && admitted.iter().all(|peer| peer.connected) {
+            continue;
+        }
         match client.discover().await {
             Ok(found) => peers.hint(&entries(found)),
             Err(error) => tracing::debug!(%error, "discovery failed"),
