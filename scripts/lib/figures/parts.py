@@ -81,11 +81,12 @@ SLOW_INPUT = ("0x" + "5a" * 32 + "6b" * 32 + "7c" * 32 + "6b17d1f2e12c4247f8bce6
 def rest(chain: Chain) -> Figures:
     """CPU and traffic of an idle chain, and its leader failover"""
     chain.start()
-    time.sleep(3 * chain.scale)
+    # Duplicate connections are closed, and the gateway stops polling.
+    time.sleep(10 * chain.scale)
     pids = chain.pids()
     cpu, traffic, began = cpu_seconds(pids), traffic_bytes(), time.monotonic()
-    # Two intervals between empty blocks.
-    time.sleep(10 * chain.scale)
+    # Twelve intervals between empty blocks, and one renewal of the gateway's feeds.
+    time.sleep(60 * chain.scale)
     took = time.monotonic() - began
     yield "CPU at rest, % of a core", 100 * (cpu_seconds(pids) - cpu) / took
     yield "Traffic at rest, GB a day", (traffic_bytes() - traffic) / took * 86_400 / 1e9
