@@ -12,17 +12,19 @@
 //! | the copied store has a checkpoint | the adopted state: the next start lets it take the place of the chain's |
 //! | it has taken that place | the adopted state |
 
+mod writer;
+
 use std::{
-    fs, mem,
+    fs,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError},
+    sync::PoisonError,
 };
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::{
-    Block, FlatState, Receipt, StateError, failures,
-    snapshot::{Download, Part, PartError, PartRequest, Progress},
+    Block, Receipt, failures,
+    snapshot::{Download, Part, PartCheck, PartError, PartRequest, Progress, VerifiedPart},
 };
 use axolotl_storage::{
     Access,
@@ -32,6 +34,7 @@ use axolotl_storage::{
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use self::writer::CopyWriter;
 use super::{
     Chain, Inner, RawBlock, StorageError, StorageOptions,
     error::RepairFault,
@@ -43,8 +46,6 @@ use super::{
 
 /// The store of an unfinished copy in the data directory.
 const COPY_FILE: &str = "copy.redb";
-/// Copied entries are written when they take so much memory: some 50,000 accounts, half a second of work that a crash costs.
-const BATCH_BYTES: usize = 8 << 20;
 
 /// Why the answer of a peer is not used, or the copy cannot go on.
 #[derive(Debug, thiserror::Error)]
@@ -200,6 +201,7 @@ impl EpochWalk {
         let receipts = receipts_of(&block, receipts)?;
         let path = self.chain.inner.dir.join(COPY_FILE);
         let (store, download) = self.chain.inner.open_copy(&path, &block)?;
+        let batch_bytes = self.chain.inner.options.copy_batch_bytes;
         Ok(StateCopy {
             walk: self,
             receipts: receipts.or_else(|| block.transactions.is_empty().then(Vec::new)),
@@ -207,9 +209,8 @@ impl EpochWalk {
             raw,
             epoch,
             path,
-            store,
+            writer: CopyWriter::new(store, batch_bytes),
             download,
-            batch: Pending::default(),
         })
     }
 }
@@ -225,10 +226,8 @@ pub struct StateCopy {
     /// `None` when the source has lost them.
     receipts: Option<Vec<Receipt>>,
     path: PathBuf,
-    store: StateStore,
+    writer: CopyWriter,
     download: Download,
-    /// Parts that are not written yet.
-    batch: Pending,
 }
 
 impl StateCopy {
@@ -269,44 +268,64 @@ impl StateCopy {
         self.download.next_request()
     }
 
+    /// As [`StateCopy::next_request`], for a caller that verifies the answer on another thread, and then [accepts](Self::accept) it.
+    pub fn next_check(&mut self) -> Option<PartCheck> {
+        let request = self.download.next_request()?;
+        self.download.check(&request)
+    }
+
     /// Queues a request again that got no valid answer.
     pub fn give_back(&mut self, request: PartRequest) {
         self.download.give_back(request);
     }
 
-    /// Takes an answer.
+    /// Verifies an answer and accepts it.
     ///
     /// # Errors
-    /// When the answer is wrong, after which the request is still open, or the disk fails.
+    /// When the answer is wrong, after which the request is still open, and as [`StateCopy::accept`].
     pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
-        let batch = &self.batch;
-        let (_, base) = self.store.base().map_err(StorageError::from)?;
-        let failed = std::cell::Cell::new(None);
-        let is_stored =
-            |hash: &B256| -> Result<bool, StateError> { Ok(base.code(hash)?.is_some()) };
-        let has_code = |hash: &B256| {
-            batch.diff.code.contains_key(hash)
-                || is_stored(hash).unwrap_or_else(|error| {
-                    failed.set(Some(error));
-                    false
-                })
-        };
-        let diff = self.download.take(request, part, &has_code)?;
-        if let Some(error) = failed.take() {
-            return Err(StorageError::from(error).into());
-        }
-        self.batch.add(diff);
-        if self.batch.bytes >= BATCH_BYTES {
-            self.save()?;
+        if let Some(check) = self.download.check(request) {
+            self.accept(check.verify(part)?)?;
         }
         Ok(())
     }
 
-    /// Writes what has arrived, with the progress.
+    /// Takes a verified answer. Waits for the disk only when a batch is full before the last one is written.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// When the disk fails. The copy is of no use then.
+    pub fn accept(&mut self, part: VerifiedPart) -> Result<(), StorageError> {
+        let (_, stored) = self.writer.store().base()?;
+        let failed = std::cell::Cell::new(None);
+        let has_code = |hash: &B256| {
+            self.writer.has_code(&stored, hash).unwrap_or_else(|error| {
+                failed.set(Some(error));
+                false
+            })
+        };
+        let diff = self.download.accept(part, &has_code);
+        // While a view is held, the file cannot reuse the pages that it shows.
+        drop(stored);
+        self.writer.add(diff);
+        if let Some(error) = failed.take() {
+            return Err(error.into());
+        }
+        if self.writer.is_full() {
+            self.start_write()?;
+        }
+        Ok(())
+    }
+
+    /// Writes what has arrived, with the progress; durable when this returns.
+    ///
+    /// # Errors
+    /// As [`StateCopy::accept`].
     pub fn save(&mut self) -> Result<(), StorageError> {
+        self.start_write()?;
+        self.writer.wait()
+    }
+
+    fn start_write(&mut self) -> Result<(), StorageError> {
         let saved = Saved {
             height: self.block.header.number,
             block: self.block.hash().0,
@@ -314,8 +333,7 @@ impl StateCopy {
             download: self.download.clone(),
         };
         let progress = borsh::to_vec(&saved).expect("writing to a Vec does not fail");
-        let batch = mem::take(&mut self.batch);
-        Ok(self.store.add_copied(&batch.diff, &progress)?)
+        self.writer.start(progress)
     }
 }
 
@@ -456,10 +474,12 @@ impl Inner {
             .unwrap_or_else(PoisonError::into_inner);
         let (height, own, tip) = (copy.height(), self.tip(), copy.walk.follower.tip().clone());
         if height <= own.head.height() || !tip.has_passed(&own) {
-            drop(copy.store);
+            drop(copy.writer);
             remove_if_there(&copy.path)?;
             return Ok(false);
         }
+        copy.save()?;
+        let store = copy.writer.store();
         // A record that both chains hold may be signed by a later authority here than there.
         let tip = tip.knowing(own.head.generation);
         self.keep_block(&copy.raw, &copy.block, copy.receipts.as_deref())?;
@@ -467,20 +487,20 @@ impl Inner {
         self.blocks.sync_index()?;
         self.blocks.set_oldest(height)?;
 
-        let mut last = mem::take(&mut copy.batch);
+        let mut last = Pending::default();
         last.add(copy.download.finish());
         last.epochs = copy.walk.epochs;
         let logs = LogTerm::of_receipts(copy.receipts.as_deref().unwrap_or_default());
         last.index(tip.head.hash, height.0, &copy.block.transactions, &logs);
-        if copy.store.has_addresses() {
+        if store.has_addresses() {
             last.index_addresses(height.0, &copy.block.transactions);
         }
         let checkpoint = tip.checkpoint(&self.spec, self.log_position(height));
-        copy.store.commit(&last, &checkpoint)?;
+        store.commit(&last, &checkpoint)?;
         replace_state(&self.dir)?;
 
-        let (_, base) = copy.store.base()?;
-        self.layers.replace(Arc::new(copy.store), base);
+        let (_, base) = store.base()?;
+        self.layers.replace(store, base);
         self.has_state();
         checkpointer.restart(height.0);
         self.set_tip(tip);

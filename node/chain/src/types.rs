@@ -55,6 +55,9 @@ pub struct StorageOptions {
     pub store_cache_bytes: usize,
     /// Cache of decoded branches and buckets, bytes.
     pub trie_cache_bytes: usize,
+    /// Memory of copied entries at which they are written, bytes: by default some 40,000 accounts. One batch is written while
+    /// the next one arrives, and a crash costs both.
+    pub copy_batch_bytes: usize,
 }
 
 impl Default for StorageOptions {
@@ -71,6 +74,7 @@ impl Default for StorageOptions {
             block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
             store_cache_bytes: 8 << 20,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES,
+            copy_batch_bytes: 8 << 20,
         }
     }
 }

@@ -6,20 +6,22 @@
 //! once and costs the peer that gave it, and any peer with the same state can give any part.
 //!
 //! [`read_part`] answers on the side of the server; [`Download`] is the joiner: pure, and small enough to be stored
-//! between two parts, so that it resumes after a crash.
+//! between two parts, so that it resumes after a crash. The hashing is in [`PartCheck`], which runs on any thread.
 //!
 //! What is copied is the flat state and the branches of the tries ([`crate::state::Branch`]); of these only the upper ones
 //! are put together at the end ([`Download::finish`]), because a branch node does not say how many leaves it has.
 
 mod download;
 mod serve;
+mod verify;
 
 use alloy_primitives::{B256, U256};
 use alloy_trie::Nibbles;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-pub use download::{Download, PartError, Progress};
+pub use download::{Download, Progress};
 pub use serve::read_part;
+pub use verify::{PartCheck, PartError, VerifiedPart};
 
 /// Bounds of one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -200,6 +200,19 @@ fn an_answer_to_another_question_is_refused() {
 }
 
 #[test]
+fn a_part_counts_only_for_the_state_that_it_was_verified_for() {
+    let ((state, root), (_, other_root)) = (state(10, &[]), state(11, &[]));
+    let (mut download, mut other) = (Download::new(root), Download::new(other_root));
+    let request = download.next_request().unwrap();
+    assert_eq!(other.next_request().as_ref(), Some(&request));
+    let part = read_part(&state, &request, SMALL).unwrap().unwrap();
+    let verified = download.check(&request).unwrap().verify(part).unwrap();
+    let before = other.clone();
+    assert_eq!(other.accept(verified, &|_| false), StateDiff::default());
+    assert_eq!(other, before);
+}
+
+#[test]
 fn what_nobody_can_have_is_not_answered() {
     let (state, _) = state(10, &[(5, 0)]);
     let unknown = PartRequest::Code(vec![[7; 32]]);

@@ -267,7 +267,7 @@ pub fn load_with_preimages(
 
 fn store_state(records: Sorter, store: &StateStore) -> Result<B256, GenesisFileFault> {
     accounts::build(records.sorted()?, BATCH_BYTES, &mut |diff| {
-        Ok(store.add_copied(diff, PROGRESS)?)
+        Ok(store.add_copied(std::slice::from_ref(diff), PROGRESS)?)
     })
 }
 

@@ -452,7 +452,7 @@ impl StateStore {
         // Opening after a crash does not walk the whole file then.
         write.set_quick_repair(true);
         let mut levels = LevelWriter::new(&write, pause);
-        write_state(&mut levels, &pending.diff)?;
+        write_state(&mut levels, std::slice::from_ref(&pending.diff))?;
         let header = &checkpoint.header;
         history::update(
             &mut levels,
@@ -519,16 +519,16 @@ impl StateStore {
         add().map_err(|source: redb::Error| self.file.failed(source))
     }
 
-    /// Adds a part of another node's state to a store without a checkpoint, and notes how far the copy has come; durable
-    /// when this returns.
+    /// Adds disjoint parts of another node's state to a store without a checkpoint, and notes how far the copy has come;
+    /// durable when this returns.
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
-    pub fn add_copied(&self, diff: &StateDiff, progress: &[u8]) -> Result<(), StoreError> {
+    pub fn add_copied(&self, parts: &[StateDiff], progress: &[u8]) -> Result<(), StoreError> {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
-            write_state(&mut LevelWriter::new(&write, &mut || {}).bulk(), diff)?;
+            write_state(&mut LevelWriter::new(&write, &mut || {}).bulk(), parts)?;
             write.open_table(META)?.insert(COPY, progress)?;
             Ok(write.commit()?)
         };
@@ -554,23 +554,25 @@ fn read_checkpoint(read: &redb::ReadTransaction) -> Result<Option<Vec<u8>>, redb
     Ok(stored.map(|value| value.value().to_vec()))
 }
 
-fn write_state(levels: &mut LevelWriter<'_>, diff: &StateDiff) -> Result<(), redb::Error> {
+/// Writes differences that have no key in common.
+fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), redb::Error> {
     let is_removal = |(_, value): (&[u8], &[u8])| value.is_empty();
-    let accounts = diff
-        .accounts
+    let accounts = diffs
         .iter()
+        .flat_map(|diff| &diff.accounts)
         .map(|(key, account)| (key, encode_account(account.as_ref())));
     levels.change_state(&ACCOUNTS, accounts.collect(), &is_removal)?;
-    let slots = diff.storage.iter().flat_map(|(account, slots)| {
+    let storage = diffs.iter().flat_map(|diff| &diff.storage);
+    let slots = storage.flat_map(|(account, slots)| {
         slots
             .iter()
             .map(|(slot, value)| (slot_key(account, slot), trimmed(value)))
     });
     levels.change_state(&STORAGE, slots.collect(), &is_removal)?;
     for (tables, is_storage) in [(&ACCOUNT_BRANCHES, false), (&STORAGE_BRANCHES, true)] {
-        let branches = diff
-            .branches
+        let branches = diffs
             .iter()
+            .flat_map(|diff| &diff.branches)
             .filter(|(key, _)| key.account.is_some() == is_storage);
         let branches = branches.map(|(key, branch)| {
             (
@@ -581,7 +583,7 @@ fn write_state(levels: &mut LevelWriter<'_>, diff: &StateDiff) -> Result<(), red
         levels.change_state(tables, branches.collect(), &is_removal)?;
     }
     let mut code = levels.write.open_table(CODE)?;
-    for (hash, bytes) in &diff.code {
+    for (hash, bytes) in diffs.iter().flat_map(|diff| &diff.code) {
         code.insert(&hash.0, &bytes[..])?;
     }
     Ok(())

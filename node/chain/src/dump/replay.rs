@@ -60,7 +60,7 @@ pub(super) fn preimages(
         if pending.bytes >= BATCH_BYTES {
             // While a view is held, the file cannot reuse the pages that it shows.
             drop(base);
-            store.add_copied(&pending.diff, &[])?;
+            store.add_copied(&[pending.diff], &[])?;
             base = store.base()?.1;
             pending = Pending::default();
         }

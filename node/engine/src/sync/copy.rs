@@ -17,7 +17,7 @@ use axolotl_chain::{
     SnapshotRequest, StateCopy, UnfinishedCopy,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
-use axolotl_ledger::snapshot::{PartRequest, Progress};
+use axolotl_ledger::snapshot::{PartCheck, Progress, VerifiedPart};
 use axolotl_network::{Fault, limits::MAX_SYNC_BLOCKS};
 use borsh::BorshDeserialize;
 use tokio::{
@@ -31,7 +31,8 @@ use self::session::Session;
 use super::{SourceError, Sources, trust::Trust};
 use crate::engine::Engine;
 
-/// Parts that are asked for at a time: the peer reads the next ones while this node verifies and writes.
+/// Parts that are asked for or verified at a time, each on its own thread. A peer serves no more at once, and four cores verify
+/// faster than the store writes.
 const OPEN_PARTS: usize = 4;
 /// Time for which a node that was restarted waits for the peer whose state it was copying.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -436,19 +437,12 @@ async fn fetch(
 ) -> Result<StateCopy, Failure> {
     let head = copy.height();
     let mut speed = Speed::of(session);
-    let mut open: JoinSet<(PartRequest, Result<SnapshotAnswer, Failure>)> = JoinSet::new();
+    let mut open = JoinSet::new();
     loop {
         while open.len() < OPEN_PARTS
-            && let Some(part) = copy.next_request()
+            && let Some(check) = copy.next_check()
         {
-            let session = session.clone();
-            open.spawn(async move {
-                let request = SnapshotRequest::Part {
-                    head,
-                    part: part.clone(),
-                };
-                (part, session.ask(&request).await)
-            });
+            open.spawn(fetch_part(session.clone(), head, check));
         }
         let Some(ended) = stop.run_until_cancelled(open.join_next()).await else {
             save(copy).await?;
@@ -457,17 +451,16 @@ async fn fetch(
         let Some(ended) = ended else {
             break;
         };
-        let (request, answer) = ended?;
-        let part = match answer {
-            Ok(SnapshotAnswer::Part(part)) => part,
-            answer => {
+        let part = match ended? {
+            Ok(part) => part,
+            Err(failure) => {
                 // What has arrived is kept for the next attempt.
                 save(copy).await?;
-                return Err(answer.err().unwrap_or(Failure::Unreadable));
+                return Err(failure);
             }
         };
         let taken = tokio::task::spawn_blocking(move || {
-            copy.take(&request, part)?;
+            copy.accept(part)?;
             Ok::<_, CopyFault>(copy)
         });
         copy = taken.await??;
@@ -479,6 +472,21 @@ async fn fetch(
         }
     }
     Ok(copy)
+}
+
+/// Asks for one part of the state at `head`, and verifies it on a blocking thread.
+async fn fetch_part(
+    session: Session,
+    head: Height,
+    check: PartCheck,
+) -> Result<VerifiedPart, Failure> {
+    let part = check.request().clone();
+    let SnapshotAnswer::Part(part) = session.ask(&SnapshotRequest::Part { head, part }).await?
+    else {
+        return Err(Failure::Unreadable);
+    };
+    let verified = tokio::task::spawn_blocking(move || check.verify(part));
+    Ok(verified.await?.map_err(CopyFault::from)?)
 }
 
 async fn save(mut copy: StateCopy) -> Result<(), Failure> {

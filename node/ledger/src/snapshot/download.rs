@@ -1,32 +1,19 @@
-//! The joiner: chooses the next request and verifies the answers.
+//! The joiner: chooses the next request, and keeps track of the verified answers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use alloy_primitives::{B256, Bytes, U256, keccak256};
+use alloy_primitives::B256;
 use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{AccountPart, Key, MAX_CODES, Part, PartRequest, Prefix, SlotPart};
-use crate::state::{
-    Account, BUCKET_LEAVES, Branch, BranchKey, Child, StateDiff, branch_node, built_node,
+use super::{
+    Key, MAX_CODES, Part, PartRequest, Prefix,
+    verify::{Expected, Found, PartCheck, PartError, VerifiedPart, expected, node_of},
 };
-
-/// Why an answer is not used: the fault of the peer that gave it, unless it has another state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PartError {
-    /// The answer is of another kind than the request.
-    #[error("the response type does not match the request")]
-    Kind,
-    /// Keys are not in their range, not ascending, or values are not in their shortest form.
-    #[error("the response is malformed")]
-    Malformed,
-    /// The answer does not hash to the value in the node above.
-    #[error("the response does not match the state root")]
-    Hash,
-}
+use crate::state::{BUCKET_LEAVES, Branch, BranchKey, Child, StateDiff, branch_node};
 
 /// Progress of a download.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -44,9 +31,6 @@ impl Progress {
     /// All of [`Progress::share`].
     pub const WHOLE: u64 = 1 << 32;
 }
-
-/// A node that a part must hash to, as it appears in the branch node above.
-type Expected = Vec<u8>;
 
 /// A branch node above parts.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -141,7 +125,15 @@ impl Download {
         self.waiting.is_empty() && self.asked.is_empty() && self.codes.is_empty()
     }
 
-    /// Takes an answer and returns what is to be written to the store. `has_code` says whether the store has a code already.
+    /// Returns the check for the answer to a request; `None` if the request is not open.
+    pub fn check(&self, request: &PartRequest) -> Option<PartCheck> {
+        Some(PartCheck {
+            request: request.clone(),
+            expected: self.asked.get(request)?.clone(),
+        })
+    }
+
+    /// Verifies an answer and [accepts](Download::accept) it.
     ///
     /// # Errors
     /// When the answer is wrong: nothing changes then, and the request is still open.
@@ -151,63 +143,54 @@ impl Download {
         part: Part,
         has_code: &dyn Fn(&B256) -> bool,
     ) -> Result<StateDiff, PartError> {
-        let Some(expected) = self.asked.get(request) else {
-            return Ok(StateDiff::default()); // answered by another peer
-        };
-        let mut diff = StateDiff::default();
-        match (request, part) {
-            (PartRequest::Accounts(prefix), Part::Accounts(accounts)) => {
-                let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
-                let taken = take_accounts(&nibbles, expected, accounts, &mut diff)?;
+        match self.check(request) {
+            Some(check) => Ok(self.accept(check.verify(part)?, has_code)),
+            None => Ok(StateDiff::default()), // answered by another peer
+        }
+    }
+
+    /// Ends the request of a verified part, in any order, and returns what is to be written to the store: nothing if the
+    /// request is not open. `has_code` says whether the store has a code already.
+    pub fn accept(&mut self, part: VerifiedPart, has_code: &dyn Fn(&B256) -> bool) -> StateDiff {
+        let VerifiedPart { check, diff, found } = part;
+        // A part that was verified for another state root proves nothing here.
+        if self.asked.get(&check.request) != Some(&check.expected) {
+            return StateDiff::default();
+        }
+        self.asked.remove(&check.request);
+        match found {
+            Found::Accounts { prefix, taken } => {
                 for (account, root) in taken.without_slots {
                     let prefix = Prefix::default();
                     let request = PartRequest::Slots { account, prefix };
                     self.waiting.push((request, root));
                 }
-                for hash in taken.codes {
-                    if !has_code(&B256::from(hash)) {
-                        self.codes.insert(hash);
-                    }
-                }
-                self.progress.accounts += diff.accounts.len() as u64;
-                self.progress.slots += taken.slots;
-                self.progress.share += Progress::WHOLE >> (4 * nibbles.len()).min(63);
+                let codes = taken.codes.into_iter();
+                self.codes
+                    .extend(codes.filter(|hash| !has_code(&B256::from(*hash))));
                 let leaves = diff.accounts.len() as u64;
-                self.count(None, prefix, leaves);
+                self.progress.accounts += leaves;
+                self.progress.slots += taken.slots;
+                self.progress.share += Progress::WHOLE >> (4 * prefix.0.len()).min(63);
+                self.count(None, &prefix, leaves);
             }
-            (PartRequest::Slots { account, prefix }, Part::Slots(slots)) => {
-                let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
-                let key = B256::from(*account);
-                let leaves = take_slots(key, &nibbles, expected, slots, &mut diff)?;
+            Found::Slots {
+                account,
+                prefix,
+                leaves,
+            } => {
                 self.progress.slots += leaves;
-                self.count(Some(*account), prefix, leaves);
+                self.count(Some(account), &prefix, leaves);
             }
-            (PartRequest::Code(hashes), Part::Code(codes)) => {
-                let rest = hashes.get(codes.len()..);
-                let rest = rest.filter(|_| !codes.is_empty());
-                let rest = rest.ok_or(PartError::Malformed)?;
-                for (hash, code) in hashes.iter().zip(codes) {
-                    let hash = B256::from(*hash);
-                    if keccak256(&code) != hash {
-                        return Err(PartError::Hash);
-                    }
-                    diff.code.insert(hash, Bytes::from(code));
-                }
-                // More would have been too much for one answer.
-                self.codes.extend(rest);
-            }
-            (PartRequest::Accounts(prefix), Part::Branch { path, children }) => {
-                check_branch(prefix, expected, &path, &children)?;
-                self.split(None, prefix.clone(), path, children);
-            }
-            (PartRequest::Slots { account, prefix }, Part::Branch { path, children }) => {
-                check_branch(prefix, expected, &path, &children)?;
-                self.split(Some(*account), prefix.clone(), path, children);
-            }
-            _ => return Err(PartError::Kind),
+            Found::Code { missing } => self.codes.extend(missing),
+            Found::Branch {
+                account,
+                prefix,
+                path,
+                children,
+            } => self.split(account, prefix, path, children),
         }
-        self.asked.remove(request);
-        Ok(diff)
+        diff
     }
 
     /// Remembers the leaves of a part for the branch above it.
@@ -300,138 +283,4 @@ impl Download {
         }
         diff
     }
-}
-
-fn expected(root: B256) -> Expected {
-    RlpNode::word_rlp(&root).to_vec()
-}
-
-/// A node as it appears in a branch node: a hash, or the encoding of a shorter one. The hash of a branch covers only the
-/// concatenation of its children, so each must be exactly one such item.
-fn node_of(bytes: &[u8]) -> Option<RlpNode> {
-    let (first, payload) = bytes.split_first()?;
-    let length = match first {
-        // RLP: a string of 32 bytes, or a list of fewer in all.
-        0xa0 => 32,
-        0xc0..0xdf => first - 0xc0,
-        _ => return None,
-    };
-    RlpNode::from_raw(bytes).filter(|_| payload.len() == usize::from(length))
-}
-
-/// Accounts that were taken.
-#[derive(Default)]
-struct Taken {
-    /// Accounts whose slots have to be asked for, and what these must hash to.
-    without_slots: Vec<(Key, Expected)>,
-    codes: Vec<Key>,
-    slots: u64,
-}
-
-fn take_accounts(
-    prefix: &Nibbles,
-    expected: &Expected,
-    accounts: Vec<AccountPart>,
-    diff: &mut StateDiff,
-) -> Result<Taken, PartError> {
-    let mut taken = Taken::default();
-    let mut leaves = Vec::with_capacity(accounts.len());
-    for part in accounts {
-        let account = Account::decode(&part.account).map_err(|_| PartError::Malformed)?;
-        if account.encode() != part.account {
-            return Err(PartError::Malformed);
-        }
-        let key = B256::from(part.key);
-        if account.has_code() {
-            taken.codes.push(account.code_hash.0);
-        }
-        match part.slots {
-            None if account.storage_root == EMPTY_ROOT_HASH => return Err(PartError::Malformed),
-            None => taken
-                .without_slots
-                .push((part.key, self::expected(account.storage_root))),
-            Some(slots) => {
-                let root = self::expected(account.storage_root);
-                taken.slots += take_slots(key, &Nibbles::new(), &root, slots, diff)?;
-            }
-        }
-        leaves.push((key, account));
-    }
-    build(None, prefix, expected, &leaves, diff)?;
-    diff.accounts = leaves.into_iter().map(|(k, v)| (k, Some(v))).collect();
-    Ok(taken)
-}
-
-fn take_slots(
-    account: B256,
-    prefix: &Nibbles,
-    expected: &Expected,
-    slots: Vec<SlotPart>,
-    diff: &mut StateDiff,
-) -> Result<u64, PartError> {
-    if slots.is_empty() && *expected == self::expected(EMPTY_ROOT_HASH) {
-        return Ok(0);
-    }
-    let mut leaves = Vec::with_capacity(slots.len());
-    for (key, bytes) in slots {
-        let shortest = bytes.len() <= 32 && bytes.first().is_some_and(|first| *first != 0);
-        if !shortest {
-            return Err(PartError::Malformed);
-        }
-        leaves.push((B256::from(key), U256::from_be_slice(&bytes)));
-    }
-    build(Some(account), prefix, expected, &leaves, diff)?;
-    let number = leaves.len() as u64;
-    let storage = diff.storage.entry(account).or_default();
-    storage.extend(leaves);
-    Ok(number)
-}
-
-/// Checks all leaves below a prefix, and adds the branches over them to `diff`.
-fn build<V: crate::state::Value>(
-    account: Option<B256>,
-    prefix: &Nibbles,
-    expected: &Expected,
-    leaves: &[(B256, V)],
-    diff: &mut StateDiff,
-) -> Result<(), PartError> {
-    let inside = |key: &B256| Nibbles::unpack(key).starts_with(prefix);
-    let ascending = leaves.windows(2).all(|pair| pair[0].0 < pair[1].0);
-    if !ascending || !leaves.iter().all(|(key, _)| inside(key)) {
-        return Err(PartError::Malformed);
-    }
-    let mut branches = Vec::new();
-    let node = built_node(prefix, leaves, &mut |prefix, branch| {
-        branches.push((BranchKey { account, prefix }, branch));
-    });
-    if node.is_none_or(|node| node[..] != expected[..]) {
-        return Err(PartError::Hash);
-    }
-    diff.branches.extend(branches);
-    Ok(())
-}
-
-fn check_branch(
-    prefix: &Prefix,
-    expected: &Expected,
-    path: &Prefix,
-    children: &[(u8, Vec<u8>)],
-) -> Result<(), PartError> {
-    let prefix = prefix.nibbles().ok_or(PartError::Malformed)?;
-    let path = path.nibbles().ok_or(PartError::Malformed)?;
-    let ascending = children.windows(2).all(|pair| pair[0].0 < pair[1].0);
-    let nibbles = children.len() > 1 && children.iter().all(|(nibble, _)| *nibble < 16);
-    if !path.starts_with(&prefix) || !ascending || !nibbles {
-        return Err(PartError::Malformed);
-    }
-    let nodes: Option<Vec<(u8, RlpNode)>> = children
-        .iter()
-        .map(|(nibble, node)| Some((*nibble, node_of(node)?)))
-        .collect();
-    let nodes = nodes.ok_or(PartError::Malformed)?;
-    let node = branch_node(&path, &nodes, prefix.len());
-    if node[..] != expected[..] {
-        return Err(PartError::Hash);
-    }
-    Ok(())
 }

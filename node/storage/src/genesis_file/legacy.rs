@@ -140,7 +140,7 @@ impl LegacyGenesis {
 
     /// Writes the state, and returns the root.
     pub(super) fn store(&self, store: &StateStore) -> Result<B256, GenesisFileFault> {
-        store.add_copied(&self.state, PROGRESS)?;
+        store.add_copied(std::slice::from_ref(&self.state), PROGRESS)?;
         Ok(self.spec.genesis_block.header.state_root)
     }
 
