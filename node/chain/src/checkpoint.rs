@@ -31,6 +31,8 @@ pub(super) struct Checkpointer {
     height: u64,
     /// A node that joins needs a newer one.
     is_wanted: bool,
+    /// When one was last wanted to spare joiners the blocks above the last one, and of which height.
+    for_joiners: Option<(Instant, Height)>,
     /// Share of the overlay after which one is due, percent.
     due_percent: usize,
     /// Share of the interval after which the next one is due, percent.
@@ -49,6 +51,7 @@ impl Checkpointer {
             last: Instant::now(),
             height,
             is_wanted: false,
+            for_joiners: None,
             due_percent: 100 - random % 25,
             interval_percent: 100 - u32::from_le_bytes(random_bytes()) % 75,
         }
@@ -58,6 +61,14 @@ impl Checkpointer {
     pub(super) fn want(&mut self) {
         self.is_wanted = true;
         self.hurry();
+    }
+
+    /// Returns the height of the checkpoint that a joiner may wait for: the head, once in each `interval`. Otherwise a peer could
+    /// keep this node writing checkpoints at full speed.
+    pub(super) fn for_joiner(&mut self, head: Height, now: Instant, interval: Duration) -> Height {
+        self.for_joiners
+            .take_if(|(since, _)| now.saturating_duration_since(*since) >= interval);
+        self.for_joiners.get_or_insert((now, head)).1
     }
 
     /// Lets the checkpoint that is being written finish without pauses.

@@ -45,6 +45,8 @@ struct Inner {
     tip: u64,
     /// Blocks in `active`.
     count: u64,
+    /// Gas that the blocks in `active` used, and those in `frozen`.
+    gas: (u64, u64),
     active: Pending,
     frozen: Option<Arc<Pending>>,
     stored: Arc<CachedBase>,
@@ -124,6 +126,7 @@ impl Layers {
         let inner = Inner {
             tip: base.height(),
             count: 0,
+            gas: (0, 0),
             active: Pending::default(),
             frozen: None,
             stored: Arc::new(CachedBase::new(base, cache_bytes)),
@@ -199,6 +202,17 @@ impl Layers {
         Arc::clone(self.read().base())
     }
 
+    /// The same, read through the cache.
+    pub(super) fn cached_base(&self) -> Arc<CachedBase> {
+        Arc::clone(&self.read().stored)
+    }
+
+    /// Returns the gas that the blocks above the last checkpoint used.
+    pub(super) fn gas_above_base(&self) -> u64 {
+        let (active, frozen) = self.read().gas;
+        active.saturating_add(frozen)
+    }
+
     pub(super) fn size(&self) -> Size {
         let inner = self.read();
         Size {
@@ -236,6 +250,7 @@ impl Layers {
         let mut inner = self.write();
         inner.tip += 1;
         inner.count += 1;
+        inner.gas.0 = inner.gas.0.saturating_add(header.gas_used);
         inner.active.add(diff);
         inner.active.remember(Arc::clone(&reverse));
         inner
@@ -271,6 +286,7 @@ impl Layers {
         }
         let frozen = Arc::new(std::mem::take(&mut inner.active));
         inner.count = 0;
+        inner.gas = (0, inner.gas.0);
         inner.frozen = Some(Arc::clone(&frozen));
         Some(frozen)
     }
@@ -288,6 +304,7 @@ impl Layers {
         let above = inner.history.iter();
         let written = above.take_while(|reverse| reverse.height <= height);
         let written = written.count();
+        inner.gas.1 = 0;
         let old = (
             inner.frozen.take(),
             inner.history.drain(..written).collect::<Vec<_>>(),

@@ -126,6 +126,7 @@ pub use snapshot_file::{
 };
 pub use succession::EpochChange;
 pub use timelines::{Timeline, Timelines};
+pub use trie_cache::WarmUp;
 pub use types::{ChainStats, GenesisState, Head, RawBlock, Replay, StorageOptions, StoredBlock};
 
 pub use axolotl_storage::state_store::{

@@ -7,6 +7,7 @@
 use std::{
     io,
     sync::Arc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -24,6 +25,13 @@ const MAX_SERVED: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A checkpoint is served for no longer than this, unless an approved node is copying it: 10 million accounts take some minutes.
 const SERVED_MAX: Duration = Duration::from_secs(30 * 60);
+/// Gas above the last checkpoint that a joiner is left to execute: 2,000 transfers. A checkpoint stores changes much faster than a
+/// joiner executes them, since that has seen none of their signatures.
+pub(super) const MAX_REPLAYED_GAS: u64 = 42_000_000;
+/// Time for which a joiner's first request waits for a newer checkpoint: well below the 8 s after which the request fails.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval at which that checkpoint is requested again: it cannot start while another one is being written.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(10);
 /// Blocks with records are sent until an answer has so many bytes, and one at least.
 const EPOCHS_BYTES: usize = 2 << 20;
 /// Most blocks whose failures are asked for at once.
@@ -233,7 +241,8 @@ impl Inner {
 }
 
 impl Chain {
-    /// Answers a node that copies the state; `None` when it has to begin again, here or elsewhere.
+    /// Answers a node that copies the state; `None` when it has to begin again, here or elsewhere. The first answer may wait
+    /// for a checkpoint.
     ///
     /// # Errors
     /// When the store or the block log cannot be read.
@@ -246,16 +255,20 @@ impl Chain {
         let at = |head: Height| lock(&self.inner.served).advance(head, requester, now);
         match request {
             SnapshotRequest::Head(wanted) => {
-                let newest = self.inner.layers.base();
-                if newest.height() == self.origin().height().0 {
-                    // The node asks again, and must not wait for the first periodic checkpoint.
-                    self.request_checkpoint(self.head().height())?;
-                    return Ok(None);
-                }
-                let mut served = lock(&self.inner.served);
-                let known = wanted.and_then(|height| served.at(height, requester, now));
-                let base = known.or_else(|| served.begin(&newest, requester, now));
-                drop(served);
+                let served = || lock(&self.inner.served);
+                let base = match wanted.and_then(|height| served().at(height, requester, now)) {
+                    Some(known) => Some(known),
+                    None => {
+                        self.await_recent_checkpoint()?;
+                        let newest = self.inner.layers.base();
+                        if newest.height() == self.origin().height().0 {
+                            // The node asks again, and must not wait for the first periodic checkpoint.
+                            self.request_checkpoint(self.head().height())?;
+                            return Ok(None);
+                        }
+                        served().begin(&newest, requester, Instant::now())
+                    }
+                };
                 let Some(base) = base else {
                     return Ok(None);
                 };
@@ -276,6 +289,25 @@ impl Chain {
                 at(*head).map_or(Ok(None), |base| self.serve_from(&base, request))
             }
         }
+    }
+
+    /// Waits for a checkpoint of the head, if the blocks above the last one would take a joiner long to execute.
+    fn await_recent_checkpoint(&self) -> Result<(), StorageError> {
+        let is_stale = || self.inner.layers.gas_above_base() > MAX_REPLAYED_GAS;
+        if !is_stale() {
+            return Ok(());
+        }
+        let (head, began) = (self.head().height(), Instant::now());
+        let interval = self.inner.options.checkpoint_interval;
+        let wanted = lock(&self.inner.checkpointer).for_joiner(head, began, interval);
+        while is_stale()
+            && !self.request_checkpoint(wanted)?
+            && began.elapsed() < CHECKPOINT_TIMEOUT
+        {
+            #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
+            thread::sleep(CHECKPOINT_INTERVAL);
+        }
+        Ok(())
     }
 
     /// Answers a request from a view that the caller holds, whichever height the request names.

@@ -7,6 +7,7 @@
 
 #[cfg(test)]
 mod tests;
+mod warm_up;
 
 use std::{
     fmt,
@@ -20,6 +21,8 @@ use axolotl_ledger::{
 };
 use axolotl_storage::state_store::Base;
 use quick_cache::{Weighter, sync::Cache};
+
+pub use self::warm_up::WarmUp;
 
 /// Longest prefix of a bucket that is kept, nibbles: enough for billions of hashed keys. A checkpoint looks up each shorter
 /// prefix of every key that it changes.

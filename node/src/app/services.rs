@@ -97,6 +97,7 @@ impl Services {
             Arc::clone(data),
             listeners.registry.clone(),
         ));
+        tasks.spawn(state::warm_up(node()));
         tasks.spawn(prune::run(node(), history_requests));
         tasks.spawn(repair::run(
             chain.clone(),

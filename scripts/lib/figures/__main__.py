@@ -34,8 +34,8 @@ def arguments() -> argparse.Namespace:
     add("--runs", type=int, default=5, metavar="N", help="runs of each part (default: 5); 0 only prints the table of --out")
     add("--baseline", type=Path, metavar="PROGRAM", help="alternate with chains of this program, and print ratios")
     add("--scale", type=float, default=1.0, metavar="FACTOR", help="multiplies durations and sizes (default: 1)")
-    add("--accounts", type=int, metavar="N", help="accounts of the part `grown` (default: a million times --scale)")
-    add("--cache", type=Path, metavar="DIR", default=Path(tempfile.gettempdir()), help="keep the chains of `grown`, `state`, `backfill` and `restore` here, for later calls")
+    add("--accounts", type=int, metavar="N", help="accounts of the parts `grown` and `resync` (default: a million times --scale)")
+    add("--cache", type=Path, metavar="DIR", default=Path(tempfile.gettempdir()), help="keep the chains of `grown`, `resync`, `state`, `backfill` and `restore` here, for later calls")
     add("--out", type=Path, metavar="FILE", default=Path(os.environ["CARGO_TARGET_DIR"], time.strftime("figures-%F-%H%M%S.jsonl")),
         help="append the samples here; the table includes earlier ones of the same setup (default: a new file in CARGO_TARGET_DIR)")
     add("--program", type=Path, help=argparse.SUPPRESS)

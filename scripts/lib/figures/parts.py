@@ -26,6 +26,7 @@ from .chain import (
     get,
     height,
     io_bytes,
+    is_settled,
     metric,
     pss_mb,
     receipt,
@@ -393,13 +394,37 @@ def replace_leader(chain: Chain) -> float:
 def state(chain: Chain) -> Figures:
     """replacement of a validator among a million accounts and as many slots, by state sync and by a spare"""
     size = chain.scaled(1_000_000)
-    # With fewer than 1,000 blocks, a new node would execute them instead of copying the state.
+    # With fewer than 1,000 light blocks, a new node would execute them instead of copying the state.
     adopt_filled(chain, "--blocks", 1200, "--accounts", size, "--slots", size)
     yield "Disk of a node, MB", sum(path.stat().st_blocks for path in (chain.home / "nodes/node1/data").rglob("*")) * 512 / 1e6
     for spares, name in enumerate(["by state sync", "by a spare"]):
         chain.start("--spares", spares)
         yield f"Leader stopped, until replaced {name}, s", replace_leader(chain)
         chain.run("down")
+
+
+def replace_follower(chain: Chain) -> float:
+    """Stops a validator that does not lead, and returns the seconds until four validators vote again."""
+    follower = voters()[-1]
+    began = end([follower], signal.SIGTERM)
+    chain.wait("four voters", lambda: len(set(voters()) - {follower}) == 4)
+    return time.monotonic() - began
+
+
+def replacement(chain: Chain) -> Figures:
+    """replacement of a validator of a young chain, before and right after 120,000 transfers"""
+    chain.start()
+    time.sleep(AFTER_START_S)
+    unloaded = replace_follower(chain)
+    yield "Replaced before the load, s", unloaded
+    chain.wait("the validators", is_settled)
+    report = chain.bench(max(1, 80 * chain.scale), "--rate", min(1500, chain.scaled(15_000)), "--drain", "2m", may_lose=True)
+    blocks = height()
+    loaded = replace_follower(chain)
+    yield "Replaced after the load, s", loaded
+    yield "After the load, times as long", loaded / unloaded
+    yield "Transfers of the load", report["finalised"]
+    yield "Blocks after the load", blocks
 
 
 def restart_node1(chain: Chain) -> float:
@@ -446,6 +471,15 @@ def grown(chain: Chain) -> Figures:
     yield "Peak PSS of all processes, MB", max(sum(sample.values()) for sample in memory + more)
     yield "Peak PSS of a node, MB", max(sample[node] for sample in memory + more for node in nodes)
     yield "Node killed, until it votes again, s", restart_node1(chain)
+
+
+def resync(chain: Chain) -> Figures:
+    """replacement of a validator among a million accounts, right after 45 s of saturation from a cold start"""
+    start_large(chain)
+    workload = ("--workload", "transfer-random", "--holders", chain.options.accounts)
+    report = chain.bench(max(AFTER_START_S, 45 * chain.scale), "--in-flight", min(2000, chain.scaled(20_000)), *workload)
+    yield "Replaced after the load, s", replace_follower(chain)
+    yield SATURATED, report["finalised_per_s"]
 
 
 def open_loop(name: str, report: Any) -> Figures:
@@ -590,6 +624,6 @@ def upgrade(chain: Chain) -> Figures:
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, pacing, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery,
-                 hang, state, backfill, grown, overload, distant, backup, restore, upgrade, migration)
+                 hang, state, replacement, resync, backfill, grown, overload, distant, backup, restore, upgrade, migration)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

@@ -40,3 +40,13 @@ fn a_hurried_checkpoint_stops_pausing() {
     checkpointer.hurry();
     assert_eq!(is_done.recv_timeout(DEADLINE), Ok(()));
 }
+
+#[test]
+fn joiners_get_one_new_checkpoint_in_each_interval() {
+    let (mut checkpointer, start) = (Checkpointer::new(0), Instant::now());
+    for (seconds, head, expected) in [(0, 5, 5), (29, 9, 5), (30, 12, 12), (59, 20, 12)] {
+        let now = start + Duration::from_secs(seconds);
+        let wanted = checkpointer.for_joiner(Height(head), now, Duration::from_secs(30));
+        assert_eq!(wanted, Height(expected), "after {seconds} s");
+    }
+}

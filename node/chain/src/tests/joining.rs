@@ -1,6 +1,8 @@
 //! A chain that takes over the state of another one, and then its older blocks.
 
 mod appointed;
+mod batches;
+mod loaded;
 mod meanwhile;
 mod old_blocks;
 mod origin;

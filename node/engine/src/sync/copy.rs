@@ -55,7 +55,7 @@ pub enum SyncMode {
     Snapshot,
 }
 
-/// Blocks that a node without any executes in a second or less; further behind, it copies the state.
+/// Light blocks that a node without any executes in a second or less; further behind, it copies the state.
 const FRESH_LAG: u64 = 1_000;
 /// The same for a node with a state of its own, which only lacks what changed: ten to twenty seconds of execution.
 const LAG: u64 = 20_000;

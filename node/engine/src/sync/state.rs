@@ -7,6 +7,7 @@ use std::{
 };
 
 use axolotl_common::{Height, Origin, PublicKey};
+use axolotl_ledger::peek_header;
 use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES};
 
 use super::{
@@ -45,6 +46,9 @@ pub(crate) const GONE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const COPY_PAUSE: Duration = Duration::from_secs(30);
 /// The same for a node without a state, which executes no blocks meanwhile: a peer that had none writes a checkpoint when asked.
 pub(crate) const STATE_PAUSE: Duration = Duration::from_secs(1);
+/// Gas of fetched blocks at which a new node copies the state, however few the blocks are: 10,000 transfers, a second or more.
+/// What blocks wrote is copied much faster than they are executed, and a node that joins a large genesis copies in any case.
+pub(crate) const FRESH_GAS: u64 = 210_000_000;
 /// Shortest interval at which statuses are requested again when consensus has seen greater heights
 /// than they report.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
@@ -129,6 +133,8 @@ enum Stage {
         peer: PublicKey,
         blocks: Vec<SyncBlock>,
         bytes: usize,
+        /// What their headers claim. A lie costs a copy of the state, as a false height does.
+        gas: u64,
     },
 }
 
@@ -156,6 +162,8 @@ pub(crate) struct State {
     origin: Origin,
     /// Whether the chain has no state: it takes over that of a peer however few blocks it lacks, and executes none before.
     lacks_state: bool,
+    /// Whether the node started without blocks, and has neither caught up nor copied a state since.
+    is_fresh: bool,
     /// Whether the state of a peer is being copied.
     copying: bool,
     /// Peers that were asked for their state and have not given it. At most [`MAX_PEERS`].
@@ -179,6 +187,7 @@ impl State {
             mode: SyncMode::Full,
             origin: Origin::ZERO,
             lacks_state: false,
+            is_fresh: false,
             copying: false,
             without_state: BTreeSet::new(),
             copies_from: Duration::ZERO,
@@ -189,6 +198,7 @@ impl State {
     /// Lets it copy the state of peers.
     pub(crate) fn copying(mut self, mode: SyncMode, origin: Origin) -> Self {
         (self.mode, self.origin) = (mode, origin);
+        self.is_fresh = mode != SyncMode::Full && self.tip == origin.height().0;
         self
     }
 
@@ -323,6 +333,7 @@ impl State {
         let bytes = blocks.iter().map(SyncBlock::size).sum();
         let stage = Stage::Ready {
             peer,
+            gas: gas_of(&blocks),
             blocks,
             bytes,
         };
@@ -405,9 +416,13 @@ impl State {
                 entry.remove();
                 continue;
             }
-            if let Stage::Ready { blocks, bytes, .. } = &mut entry.get_mut().stage {
+            if let Stage::Ready {
+                blocks, bytes, gas, ..
+            } = &mut entry.get_mut().stage
+            {
                 blocks.drain(..(self.tip - start + 1) as usize);
                 *bytes = blocks.iter().map(SyncBlock::size).sum();
+                *gas = gas_of(blocks);
             }
             let range = entry.remove();
             self.ranges.insert(self.tip + 1, range);
@@ -421,6 +436,8 @@ impl State {
         let hinted = self.hint.saturating_sub(1);
         if target <= self.tip {
             self.active = false;
+            // Without a claim, no peer is known yet or all of them are paused.
+            self.is_fresh &= target <= self.origin.height().0;
         } else if !self.active {
             let still = now.saturating_sub(self.moved);
             let hinted = hinted > self.tip && still >= HINT_TIMEOUT;
@@ -451,7 +468,8 @@ impl State {
         needs_any || self.mode.copies(self.origin, self.tip, height)
     }
 
-    /// Copies the state instead of fetching blocks, if the node is far behind or no peer has the next block any more.
+    /// Copies the state instead of fetching blocks, if the node is far behind, in blocks or in gas, or no peer has the next
+    /// block any more.
     fn copy(&mut self, now: Duration, actions: &mut Vec<Action>) {
         if !self.active || self.copying || self.applying.is_some() || now < self.copies_from {
             return;
@@ -465,13 +483,14 @@ impl State {
         let is_still = now.saturating_sub(self.moved) >= GONE_TIMEOUT;
         let lacks = |(_, peer): &(&PublicKey, &Peer)| peer.oldest > self.tip + 1;
         let is_gone = is_still && !ahead.is_empty() && ahead.iter().all(lacks);
-        let is_wanted = self.copies(target);
+        let is_loaded = self.is_fresh && self.buffered_gas() >= FRESH_GAS;
+        let is_wanted = is_loaded || self.copies(target);
         let is_needed = is_gone && self.mode != SyncMode::Full;
         if !is_wanted && !is_needed {
             return;
         }
         let able = ahead.into_iter().filter(|(key, peer)| {
-            let helps = is_gone || self.copies(peer.claim);
+            let helps = is_gone || is_loaded || self.copies(peer.claim);
             helps && !self.without_state.contains(*key)
         });
         let mut able: Vec<(u32, u64, PublicKey)> = able
@@ -506,6 +525,7 @@ impl State {
             self.strike(now, peer);
         }
         if let Some(tip) = copied.tip {
+            self.is_fresh = false;
             self.without_state.clear();
             self.copies_from = now + COPY_PAUSE;
             self.raise_tip(now, tip.0);
@@ -604,6 +624,21 @@ impl State {
         };
         self.ranges.values().map(bytes).sum()
     }
+
+    /// Gas of the blocks that wait to be applied.
+    fn buffered_gas(&self) -> u64 {
+        let gas = |range: &Range| match range.stage {
+            Stage::Ready { gas, .. } => gas,
+            _ => 0,
+        };
+        self.ranges.values().map(gas).fold(0, u64::saturating_add)
+    }
+}
+
+/// Returns the gas that blocks claim to have used. An unreadable one is refused when it is applied.
+fn gas_of(blocks: &[SyncBlock]) -> u64 {
+    let headers = blocks.iter().filter_map(|one| peek_header(&one.block).ok());
+    headers.fold(0, |gas, header| gas.saturating_add(header.gas_used))
 }
 
 #[cfg(test)]

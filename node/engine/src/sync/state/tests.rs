@@ -2,6 +2,7 @@ use std::collections::VecDeque;
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, CommitCertificate, Epoch, Hash, KeyPair, Round};
+use axolotl_ledger::Block;
 use proptest::prelude::*;
 
 use super::*;
@@ -521,6 +522,90 @@ fn far_behind_it_copies_the_state_of_a_peer() {
         assert_eq!(found, copies, "{mode:?} {tip} {claim}: {actions:?}");
         assert_eq!(state.status(ms(0)).syncing, claim >= tip + LAG_AT_ONCE);
     }
+}
+
+/// Brings a node to the head of a peer whose blocks used so much gas each, and whose checkpoint is at `served`. One
+/// range arrives at a time. Returns the number of blocks that the node executed.
+fn executed(state: &mut State, gas: &[u64], served: Option<u64>) -> usize {
+    let loaded = |height: u64| {
+        let mut content = Block::default();
+        content.header.gas_used = gas[height as usize - 1];
+        SyncBlock {
+            block: content.encode().into(),
+            ..block(height, true, 1)
+        }
+    };
+    let head = Height(gas.len() as u64);
+    let mut actions = VecDeque::from(state.step(ms(0), Input::Claim(peer(1), head)));
+    let (mut count, mut copies) = (0, 0);
+    while let Some(action) = actions.pop_front() {
+        let input = match action {
+            Action::Apply(blocks) => {
+                count += blocks.len();
+                let (tip, refused) = (blocks.last().unwrap().height(), false);
+                Input::Applied { tip, refused }
+            }
+            Action::Copy(_) => {
+                copies += 1;
+                assert_eq!(copies, 1, "a peer is asked once");
+                copied(served, &[])
+            }
+            other => {
+                let (id, _, from, blocks) = request(&other);
+                Input::Answer(id, (from..from + u64::from(blocks)).map(loaded).collect())
+            }
+        };
+        actions.extend(state.step(ms(0), input));
+    }
+    assert_eq!(state.status(ms(0)).tip, head);
+    count
+}
+
+/// Gas of a block of 240 transfers. 500 of them hold 120,000.
+const BUSY: u64 = 240 * 21_000;
+
+#[test]
+fn a_new_node_does_not_execute_a_short_chain_of_busy_blocks() {
+    let after_rest = [[0; 256].as_slice(), &[BUSY; 244]].concat();
+    for (mode, tip, gas, served, expected) in [
+        (SyncMode::Auto, 0, &[BUSY; 500][..], Some(498), 2),
+        (SyncMode::Auto, 0, &after_rest, Some(498), 128 + 2),
+        (SyncMode::Auto, 0, &[u64::MAX; 500], Some(498), 2),
+        (SyncMode::Auto, 0, &[BUSY; 500], None, 500),
+        (SyncMode::Auto, 0, &[42_000; 500], Some(498), 500),
+        // Its state may be large, and has a history.
+        (SyncMode::Auto, 5, &[BUSY; 500], Some(498), 495),
+        (SyncMode::Full, 0, &[BUSY; 500], Some(498), 500),
+    ] {
+        let mut state = State::new(Height(tip)).copying(mode, Origin::ZERO);
+        let found = executed(&mut state, gas, served);
+        assert_eq!(found, expected, "{mode:?} from {tip}, {served:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// Wherever the load lies, a new node reaches the head, and skips blocks only if they hold enough gas.
+    #[test]
+    fn a_new_node_reaches_the_head_under_any_load(
+        stretches in prop::collection::vec((8..200usize, prop_oneof![Just(0), 0..2 * BUSY]), 1..5),
+        served in prop::option::of(any::<prop::sample::Index>()),
+    ) {
+        let gas = stretches.iter().flat_map(|(blocks, gas)| vec![*gas; *blocks]);
+        let gas: Vec<u64> = gas.collect();
+        let served = served.map(|index| index.index(gas.len()) as u64 + 1);
+        let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+        let count = executed(&mut state, &gas, served);
+        prop_assert!(count == gas.len() || gas.iter().sum::<u64>() >= FRESH_GAS);
+    }
+}
+
+#[test]
+fn a_node_that_has_caught_up_once_is_not_new() {
+    let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+    assert_eq!(executed(&mut state, &[BUSY; 10], Some(9)), 10);
+    assert_eq!(executed(&mut state, &[BUSY; 500], Some(498)), 490);
 }
 
 #[test]

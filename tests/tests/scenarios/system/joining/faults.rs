@@ -273,7 +273,7 @@ async fn joins_whatever_is_killed(host: Host) -> anyhow::Result<()> {
     let mut dice = Dice::new(&format!("{host:?} joins whatever is killed"));
     let mut cluster = Cluster::prepare(Options::default())?;
     let blocks = rounds(5_000, 20_000) as u64;
-    // A copy is saved every 50,000 accounts: only in the long run can a start go on with one.
+    // A copy is saved about every 40,000 accounts: only in the long run can a start go on with one.
     let accounts = rounds(20_000, 120_000);
     let arguments =
         format!("--blocks {blocks} --accounts {accounts} --slots {SLOTS} --transactions 2");
