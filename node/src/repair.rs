@@ -1,6 +1,6 @@
 //! Repairs damaged blocks as soon as they are noted: from the consensus log, or else from other sources. Restores lost receipts, too.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, Scrubbed, StorageError};
@@ -26,11 +26,14 @@ pub(crate) async fn run(
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
     let (mut damaged, mut pause) = (chain.damaged(), RETRY.0);
+    // Blocks that await a retry, and have been logged.
+    let mut logged = BTreeSet::new();
     loop {
-        damaged
-            .wait_for(|now| !now.is_empty())
-            .await
-            .context("the chain is gone")?;
+        let found = damaged.wait_for(|now| !now.is_empty()).await;
+        let found = found.context("the chain is gone")?.clone();
+        if let Some(height) = found.difference(&logged).next() {
+            tracing::error!(%height, blocks = found.len(), "a block is damaged in the block log; repairing it");
+        }
         let dir = consensus_dir.clone();
         blocking(&chain, move |chain| repair_from_log(chain, &dir)).await??;
         // Upwards, since the proof of a block is verified by the block that began its epoch.
@@ -49,6 +52,7 @@ pub(crate) async fn run(
         {
             is_damaged(&chain, height).await?;
         }
+        logged = found.intersection(&damaged.borrow()).copied().collect();
         let left = damaged.borrow().intersection(&noted).next().copied();
         let Some(height) = left else {
             pause = RETRY.0;
