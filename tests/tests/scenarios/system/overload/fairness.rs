@@ -7,12 +7,17 @@ use std::{
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, U256};
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     accounts::{Account, Fees},
     json_rpc::{JsonRpc, RpcError},
 };
-use axolotl_tests::{Cluster, Timers, wait};
+use axolotl_common::limits::TRANSACTION_GAS_CAP;
+use axolotl_tests::{
+    Cluster, Timers,
+    hostile::rows::{self, Row},
+    wait,
+};
 use serde_json::{Value, json};
 
 use super::DEADLINE;
@@ -26,20 +31,34 @@ const SPINNER: Address = Address::repeat_byte(0x51);
 /// Gas of each call of it. Blocks then take fewer than two cores can admit, so the pool stays full.
 const SPIN_GAS: u64 = 500_000;
 
-/// Sends batches for ever, each from `accounts` in turn, or with a new account for each transaction if there are none.
+fn spin() -> TxEip1559 {
+    TxEip1559 {
+        gas_limit: SPIN_GAS,
+        to: SPINNER.into(),
+        ..TxEip1559::default()
+    }
+}
+
+/// Returns a call that takes longer to execute than an ordinary block may.
+fn heavy_row() -> anyhow::Result<Row> {
+    let mut rows = rows::rows(TRANSACTION_GAS_CAP).into_iter();
+    rows.find(|row| row.name == "P-256 verification")
+        .context("no such row")
+}
+
+/// Sends batches of `call` for ever, each from `accounts` in turn, or with a new account for each transaction if there are none.
 async fn flood(
     target: &JsonRpc,
+    call: &TxEip1559,
     accounts: &[Account],
     refused: &AtomicUsize,
 ) -> anyhow::Result<()> {
     let chain_id = target.chain_id().await?;
-    let spin = |account: &Account, nonce| {
+    let signed = |account: &Account, nonce| {
         let call = TxEip1559 {
             chain_id,
             nonce,
-            gas_limit: SPIN_GAS,
-            to: SPINNER.into(),
-            ..TxEip1559::default()
+            ..call.clone()
         };
         json!([account.sign(call).raw])
     };
@@ -47,8 +66,8 @@ async fn flood(
     loop {
         let sender = turn % accounts.len().max(1);
         let sign = |step| match accounts.get(sender) {
-            Some(account) => spin(account, nonces[sender] + step),
-            None => spin(&Account::random(), 0),
+            Some(account) => signed(account, nonces[sender] + step),
+            None => signed(&Account::random(), 0),
         };
         let calls: Vec<Value> = (0..BATCH as u64).map(sign).collect();
         let answers = target.batch(SEND, &calls).await?;
@@ -89,10 +108,18 @@ async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<Account> {
     Ok(account)
 }
 
-async fn others_get_in(accounts: &[Account], through_gateway: bool) -> anyhow::Result<()> {
+async fn others_get_in(
+    call: TxEip1559,
+    accounts: &[Account],
+    through_gateway: bool,
+) -> anyhow::Result<()> {
+    let heavy = rows::alloc(&[heavy_row()?], 1);
     let mut cluster = Cluster::start_with_template(1, Timers::Production, |template| {
         template["axolotl"] = json!({ "baseFeeFloor": 0, "timing": { "minBlockIntervalMs": 250 } });
         template["alloc"][SPINNER.to_string()] = json!({ "balance": "0x0", "code": "0x5b5f56" });
+        for (address, account) in heavy {
+            template["alloc"][address] = account;
+        }
     })
     .await?;
     let url = match through_gateway {
@@ -101,7 +128,7 @@ async fn others_get_in(accounts: &[Account], through_gateway: bool) -> anyhow::R
     };
     let (target, refused) = (JsonRpc::new(&url, DEADLINE)?, AtomicUsize::new(0));
     let account = tokio::select! {
-        ended = flood(&target, accounts, &refused) => bail!("the flood ended: {ended:?}"),
+        ended = flood(&target, &call, accounts, &refused) => bail!("the flood ended: {ended:?}"),
         account = newcomer(&url, &refused) => account?,
     };
     wait::until("the transfers to be mined", DEADLINE, async || {
@@ -115,15 +142,27 @@ async fn others_get_in(accounts: &[Account], through_gateway: bool) -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
-    others_get_in(&[Account::random(), Account::random()], true).await
+    others_get_in(spin(), &[Account::random(), Account::random()], true).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn countless_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
-    others_get_in(&[], true).await
+    others_get_in(spin(), &[], true).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn countless_accounts_at_a_node_shut_out_no_other_address() -> anyhow::Result<()> {
-    others_get_in(&[], false).await
+    others_get_in(spin(), &[], false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heavy_transactions_shut_out_no_other_address() -> anyhow::Result<()> {
+    let row = heavy_row()?;
+    let call = TxEip1559 {
+        gas_limit: row.gas,
+        to: row.address().into(),
+        input: row.input.into(),
+        ..TxEip1559::default()
+    };
+    others_get_in(call, &[Account::random(), Account::random()], true).await
 }
