@@ -9,6 +9,7 @@ use axolotl_common::{
 };
 use axolotl_jsonrpc::error::RpcError;
 use axolotl_service::{
+    besu_probe::besu_probe,
     http_server::{
         Body, BodyError, Connection,
         websocket::{is_requested, upgrade},
@@ -60,9 +61,13 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .max_age(PREFLIGHT_MAX_AGE);
     Router::new()
         .route("/", post(answer).get(greet))
+        // Where clients of Polygon Edge connect.
+        .route("/ws", post(answer).get(greet))
         .route("/faucet", post(faucet))
         .route("/livez", get(async || "ok"))
         .route("/readyz", get(ready))
+        .route("/liveness", get(async || besu_probe(true)))
+        .route("/readiness", get(readiness))
         .route("/status", get(status))
         .route("/metrics", get(metrics))
         .layer(cors)
@@ -74,6 +79,10 @@ async fn ready(State(gateway): State<Gateway>) -> Response {
         0 => (StatusCode::SERVICE_UNAVAILABLE, "no node is available").into_response(),
         _ => "ok".into_response(),
     }
+}
+
+async fn readiness(State(gateway): State<Gateway>) -> Response {
+    besu_probe(gateway.relay.nodes.count() > 0)
 }
 
 async fn status(State(gateway): State<Gateway>) -> Response {

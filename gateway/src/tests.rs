@@ -7,6 +7,7 @@ mod history;
 mod hostile;
 mod merged;
 mod one_node;
+mod proxies;
 mod receipts;
 mod registry;
 mod websocket;

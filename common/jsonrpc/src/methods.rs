@@ -83,6 +83,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "trace_transaction"
         | "trace_block"
         | "trace_replayBlockTransactions"
+        | "trace_replayTransaction"
         | "trace_filter" => Routing::Replay,
         "axolotl_getTransactionsByAddress"
         | "ots_getContractCreator"
@@ -94,9 +95,11 @@ pub fn routing(method: &str) -> Option<Routing> {
         "eth_getTransactionCount" => Routing::Nonce,
         "eth_fillTransaction" => Routing::Fill,
         "txpool_contentFrom" => Routing::PoolOfAccount,
-        "axolotl_poolTransactions" | "txpool_status" | "txpool_content" | "txpool_inspect" => {
-            Routing::Pool
-        }
+        "axolotl_poolTransactions"
+        | "txpool_besuPendingTransactions"
+        | "txpool_status"
+        | "txpool_content"
+        | "txpool_inspect" => Routing::Pool,
         "eth_getTransactionByHash"
         | "eth_getRawTransactionByHash"
         | "debug_getRawTransaction"

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`basic_auth`] | passwords in requests and URLs |
 //! | [`bearer`] | tokens that callers of HTTP show |
+//! | [`besu_probe`] | Besu's answer to health checks |
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
 //! | [`dns`] | name lookups that pass over a slow name server |
 //! | [`duty_cycle`] | background work that keeps to a share of a core |
@@ -30,6 +31,7 @@
 pub mod backup_url;
 pub mod basic_auth;
 pub mod bearer;
+pub mod besu_probe;
 pub mod control_socket;
 pub mod dns;
 pub mod duty_cycle;

@@ -88,6 +88,7 @@ fn subject(method: &str) -> Option<Subject> {
         | "ots_getInternalOperations"
         | "ots_getTransactionError"
         | "ots_traceTransaction"
+        | "trace_replayTransaction"
         | "trace_transaction" => Subject::Transaction,
         "eth_getLogs" => Subject::Logs,
         "trace_filter" => Subject::Traces,

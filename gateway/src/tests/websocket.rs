@@ -13,7 +13,11 @@ pub(super) struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
 
 impl Socket {
     pub(super) async fn connect(client: &Client) -> Self {
-        let url = client.url.replace("http://", "ws://");
+        Self::connect_at(client, "").await
+    }
+
+    pub(super) async fn connect_at(client: &Client, path: &str) -> Self {
+        let url = client.url.replace("http://", "ws://") + path;
         Self(connect_async(url).await.unwrap().0)
     }
 

@@ -120,6 +120,11 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             let limit = by_address::page_size(params.optional(1)?, 1)?;
             rpc.read(move |rpc| pool::page(rpc, offset, limit)).await
         }
+        "txpool_besuPendingTransactions" => {
+            params.at_most(1)?;
+            let Count(limit) = params.optional(0)?.unwrap_or(Count(u64::MAX));
+            rpc.read(move |rpc| pool::list(rpc, limit)).await
+        }
         "txpool_contentFrom" => {
             params.at_most(1)?;
             let AddressParam(address) = params.required(0)?;
@@ -326,6 +331,12 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             params.at_most(2)?;
             let (block, types) = (params.required(0)?, replay::TraceTypes::read(params)?);
             rpc.trace(move |rpc| replay::block(rpc, block, &types))
+                .await
+        }
+        "trace_replayTransaction" => {
+            params.at_most(2)?;
+            let (HashParam(hash), types) = (params.required(0)?, replay::TraceTypes::read(params)?);
+            rpc.trace(move |rpc| replay::transaction(rpc, &hash, &types))
                 .await
         }
         "trace_filter" => {

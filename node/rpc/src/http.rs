@@ -13,6 +13,7 @@ use alloy_primitives::Bytes;
 use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
 use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
 use axolotl_service::{
+    besu_probe::besu_probe,
     http_server::{
         Body, BodyError, Connection, HttpServer,
         websocket::{is_requested, upgrade},
@@ -78,6 +79,8 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         .max_age(PREFLIGHT_MAX_AGE);
     Router::new()
         .route("/", post(handle).get(greet))
+        // Where clients of Polygon Edge connect.
+        .route("/ws", post(handle).get(greet))
         .layer(middleware::from_fn_with_state(
             Arc::clone(&rpc),
             heads::around,
@@ -85,7 +88,13 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         .layer(cors)
         .route(SNAPSHOT_PATH, get(snapshot::stream))
         .route(BLOCKS_PATH, get(block_stream::stream))
+        .route("/liveness", get(async || besu_probe(true)))
+        .route("/readiness", get(readiness))
         .with_state(rpc)
+}
+
+async fn readiness(State(rpc): State<Arc<Rpc>>) -> Response {
+    besu_probe(!rpc.closing.is_cancelled() && rpc.context.node.status().ready)
 }
 
 /// Returns the server of the interface on `listener`, over TLS if there is a certificate. It runs until `shutdown`, then lets calls in progress end.

@@ -88,7 +88,17 @@ impl Fixture {
     }
 
     /// As [`Fixture::with`], with these fields in the `axolotl` object of the genesis.
-    fn of_genesis(limits: RpcLimits, options: StorageOptions, mut axolotl: Value) -> Self {
+    fn of_genesis(limits: RpcLimits, options: StorageOptions, axolotl: Value) -> Self {
+        Self::at_origin(limits, options, axolotl, 0)
+    }
+
+    /// As [`Fixture::of_genesis`], for a chain that begins at this height.
+    fn at_origin(
+        limits: RpcLimits,
+        options: StorageOptions,
+        mut axolotl: Value,
+        origin: u64,
+    ) -> Self {
         let validator = KeyPair::from_seed(&[1; 32]);
         let member = Member {
             node_id: NodeId::numbered(1),
@@ -97,7 +107,12 @@ impl Fixture {
         };
         axolotl["validators"] = json!([member]);
         let axolotl = serde_json::from_value(axolotl).unwrap();
-        let document = GenesisDocument::from_value(dev_genesis(&axolotl, GENESIS_TIME)).unwrap();
+        let mut genesis = dev_genesis(&axolotl, GENESIS_TIME);
+        if origin > 0 {
+            genesis["number"] = json!(format!("{origin:#x}"));
+            genesis["parentHash"] = json!(B256::repeat_byte(1));
+        }
+        let document = GenesisDocument::from_value(genesis).unwrap();
         let (spec, diff) = ChainSpec::from_document(document).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let chain = Chain::open(
@@ -291,6 +306,7 @@ impl NodeHandle for StandIn {
 
     fn status(&self) -> NodeSelfStatus {
         let head = self.chain.head();
+        let syncing = self.syncing.load(Ordering::SeqCst);
         NodeSelfStatus {
             node_id: Some(NodeId::numbered(1)),
             public_key: self.key,
@@ -319,8 +335,8 @@ impl NodeHandle for StandIn {
             oldest_state: Height(0),
             halted: None,
             damaged_blocks: 0,
-            syncing: self.syncing.load(Ordering::SeqCst),
-            ready: true,
+            syncing,
+            ready: !syncing,
             peers: 3,
             reachable: Vec::new(),
             tx_pool_size: 0,

@@ -1,10 +1,12 @@
 //! Parity's ad-hoc traces, in which the client selects the parts: calls, a state diff, or both.
 
+use alloy_primitives::B256;
 use alloy_rpc_types_trace::parity::{TraceResults, TraceResultsWithTransactionHash, TraceType};
 use serde_json::Value;
 
 use super::{
     flat::{self, FlatList, flat_traces},
+    raw,
     traces::{Before, Options, Trace, TracedCall},
 };
 use crate::{
@@ -74,6 +76,24 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam, types: &TraceTypes) -> Ans
         })?;
     }
     list.end()
+}
+
+/// `trace_replayTransaction`: `null` for an unknown one. As in Besu, the result names the transaction.
+pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, types: &TraceTypes) -> Answer {
+    let Some((height, index)) = rpc.find_transaction(hash)? else {
+        return rpc.json(&Value::Null);
+    };
+    let stored = raw::block(rpc, BlockParam::Number(height))?;
+    let before = Before::of(rpc, &stored, None)?;
+    let (options, mut answer) = (types.options(), rpc.answer());
+    before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
+        answer.push_json(&TraceResultsWithTransactionHash {
+            full_trace: types.select(trace),
+            transaction_hash: *hash,
+        })?;
+        Ok(false)
+    })?;
+    Ok(answer)
 }
 
 /// `trace_call`.

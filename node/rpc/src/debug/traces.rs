@@ -138,7 +138,7 @@ impl Trace {
 /// A block, and the state before it.
 pub(crate) struct Before {
     stored: Arc<StoredBlock>,
-    /// The block below.
+    /// The block below; for the origin, the block itself.
     pub(super) view: View,
 }
 
@@ -150,8 +150,10 @@ impl Before {
         reexec: Option<&Count>,
     ) -> Result<Self, RpcError> {
         let height = stored.block.header.number;
-        let parent = (height > rpc.origin_height()).then(|| height - 1);
+        let parent = height.checked_sub(1);
         let parent = parent.ok_or_else(|| RpcError::server("genesis is not traceable".into()))?;
+        // To clients, an origin above 0 is an empty block amid the history: it has the same state before and after.
+        let parent = parent.max(rpc.origin_height());
         let view = rpc.view(BlockParam::Number(parent)).map_err(|mut error| {
             let reexec = reexec.map_or(DEFAULT_REEXEC, |Count(blocks)| *blocks);
             // Its reason stays: another node may hold the block.
@@ -262,6 +264,11 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answ
 /// `debug_traceBlockByNumber`, `debug_traceBlockByHash`.
 pub(crate) fn block(rpc: &RpcCall, named: BlockParam, options: &Options) -> Answer {
     let stored = raw::block(rpc, named)?;
+    let origin = rpc.origin_height();
+    // It needs no state, which may be pruned.
+    if origin > 0 && stored.block.header.number == origin {
+        return rpc.json::<[()]>(&[]);
+    }
     let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
     let mut answer = rpc.answer();
     answer.push(b"[")?;

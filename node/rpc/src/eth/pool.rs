@@ -87,6 +87,13 @@ pub(crate) fn content_from(rpc: &RpcCall, address: &Address) -> Answer {
     })
 }
 
+/// `txpool_besuPendingTransactions`: the first transactions by sender and nonce. As in Besu, queued ones count too.
+pub(crate) fn list(rpc: &RpcCall, limit: u64) -> Answer {
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let txs = rpc.context.txpool.starting_at(Address::ZERO, 0, limit);
+    rpc.json(&convert::Pending(&txs))
+}
+
 /// A transaction that left the pool without a block.
 #[derive(Serialize)]
 struct Dropped {

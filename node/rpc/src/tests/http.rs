@@ -681,3 +681,37 @@ mod timed {
         assert!(took < Duration::from_secs(3), "{took:?}");
     }
 }
+
+#[tokio::test]
+async fn the_paths_of_besu_and_polygon_edge_work() {
+    let server = Server::start(RpcLimits::default());
+    let http = axolotl_service::http_client::builder().build().unwrap();
+    let (up, down) = (json!({ "status": "UP" }), json!({ "status": "DOWN" }));
+    for (is_syncing, path, status, expected) in [
+        (false, "readiness?minPeers=0", 200, &up),
+        (true, "readiness", 503, &down),
+        (true, "liveness", 200, &up),
+    ] {
+        server
+            .fixture
+            .syncing
+            .store(is_syncing, std::sync::atomic::Ordering::SeqCst);
+        let request = http.get(format!("http://{}/{path}", server.address));
+        let response = request.timeout(DEADLINE).send().await.unwrap();
+        assert_eq!(response.status().as_u16(), status, "{path}");
+        let answer: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
+        assert_eq!(&answer, expected, "{path}");
+    }
+    let url = format!("ws://{}/ws", server.address);
+    let (mut socket, _) = tokio_tungstenite::connect_async(url).await.unwrap();
+    socket.send(Message::text(BLOCK_NUMBER)).await.unwrap();
+    let answer = timeout(DEADLINE, socket.next())
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert!(
+        answer.to_text().unwrap().contains(r#""result":"0x0""#),
+        "{answer}"
+    );
+}

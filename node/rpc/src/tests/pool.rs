@@ -80,3 +80,25 @@ async fn the_pool_says_why_each_transaction_waits() {
         assert_eq!(rows.collect::<Vec<_>>(), expected[shown]);
     }
 }
+
+#[tokio::test]
+async fn the_pool_is_listed_as_besu_lists_it() {
+    let fixture = Fixture::new(RpcLimits::default());
+    let rpc = fixture.rpc();
+    let mut pooled = Vec::new();
+    for nonce in [0, 1, 5] {
+        let raw = fixture.sign_with_nonce(nonce, Address::repeat_byte(7).into(), 1, Bytes::new());
+        let hash = send(&rpc, &raw).await;
+        pooled.push(ok(&rpc, "eth_getTransactionByHash", json!([hash])).await);
+    }
+    // Releases of Blockscout send the first two.
+    for (params, count) in [
+        (json!([]), 3),
+        (json!([512]), 3),
+        (json!([2]), 2),
+        (json!([0]), 0),
+    ] {
+        let listed = ok(&rpc, "txpool_besuPendingTransactions", params).await;
+        assert_eq!(listed, json!(pooled[..count]));
+    }
+}

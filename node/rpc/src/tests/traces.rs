@@ -1,6 +1,7 @@
 //! Tracers, and states in the middle of a block.
 
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, bytes, keccak256};
+use axolotl_chain::StorageOptions;
 use serde_json::{Value, json};
 
 use super::{Fixture, deploy, err, logger, ok, send, text};
@@ -286,6 +287,11 @@ async fn replays_have_calls_and_state_diffs() {
         }
         assert_eq!(block[index]["transactionHash"], *hash);
         assert_eq!(block[index]["trace"], flat);
+        let params = json!([hash, ["trace", "stateDiff"]]);
+        assert_eq!(
+            ok(&rpc, "trace_replayTransaction", params).await,
+            block[index]
+        );
         assert_eq!(
             diff(&block[index], from)["nonce"]["*"]["from"],
             format!("{index:#x}")
@@ -322,4 +328,35 @@ async fn replays_have_calls_and_state_diffs() {
     // SHA-256. Only calls of precompiles within a transaction are left out.
     let hashed = call(Address::with_last_byte(2), "trace", "latest").await;
     assert!(hashed["output"].as_str().unwrap().starts_with("0xe3b0c442"));
+}
+
+#[tokio::test]
+async fn the_origin_is_traced_as_an_empty_block() {
+    let fixture = Fixture::at_origin(unhurried(), StorageOptions::default(), json!({}), 0x12d);
+    let rpc = fixture.rpc();
+    let hash = &ok(&rpc, "eth_getBlockByNumber", json!(["0x12d"])).await["hash"];
+    for (method, params) in [
+        ("debug_traceBlockByNumber", json!(["0x12d"])),
+        (
+            "debug_traceBlockByHash",
+            json!([hash, { "tracer": "callTracer" }]),
+        ),
+        ("trace_block", json!(["0x12d"])),
+        ("trace_replayBlockTransactions", json!(["0x12d", ["trace"]])),
+        (
+            "trace_filter",
+            json!([{ "fromBlock": "0x12d", "toBlock": "0x12d" }]),
+        ),
+    ] {
+        assert_eq!(ok(&rpc, method, params).await, json!([]), "{method}");
+    }
+    let slots = ok(
+        &rpc,
+        "debug_storageRangeAt",
+        json!([hash, 0, TARGET, "0x", 1]),
+    )
+    .await;
+    assert_eq!(slots["storage"], json!({}));
+    let params = json!([{ "to": TARGET }, "0x12d", { "txIndex": "0x0" }]);
+    assert_eq!(ok(&rpc, "debug_traceCall", params).await["failed"], false);
 }

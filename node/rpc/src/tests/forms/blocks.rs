@@ -253,6 +253,24 @@ pub(super) fn about_transactions(varied: &Varied) -> Vec<Row> {
         mined("trace_transaction", flat()),
         row("trace_transaction", "null", unknown(), []),
         row(
+            "trace_replayTransaction",
+            with(replayed(), json!({ "transactionHash": "hash" })),
+            [
+                json!([varied.mined[0], ["trace"]]),
+                json!([varied.mined[2], ["trace", "stateDiff"]]),
+            ],
+            [
+                (json!([varied.mined[0]]), -32602),
+                (json!([varied.mined[0], ["vmTrace"]]), -32602),
+            ],
+        ),
+        row(
+            "trace_replayTransaction",
+            "null",
+            [json!([TOPIC, ["trace"]])],
+            [],
+        ),
+        row(
             "trace_call",
             replayed(),
             [

@@ -152,6 +152,15 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
             [],
         ),
         row(
+            "txpool_besuPendingTransactions",
+            json!([pending()]),
+            [json!([]), json!([1])],
+            [
+                (json!([-1]), -32602),
+                (json!([1, { "from": { "eq": from } }]), -32602),
+            ],
+        ),
+        row(
             "txpool_contentFrom",
             part(json!({ "*": pending() })),
             [json!([from]), json!([TARGET])],
