@@ -6,7 +6,9 @@
 //! lookup     finds out whether a hash belongs to this chain
 //! ranges     joins logs and traces across the origin
 //! answer     reads and writes answers within the limits
+//! secrets    keeps the URL's credentials out of quoted answers
 //! monitor    reports an old node that is down, wrong or not frozen
+//! index      checks that the old node finds an early transaction by its hash
 //! ```
 //!
 //! One of this chain's nodes sees every call first, so its method list, parameter checks and range limits hold for old
@@ -14,11 +16,13 @@
 //! blocks below the origin, and for nothing else.
 
 mod answer;
+mod index;
 mod lookup;
 pub(crate) mod monitor;
 mod old_node;
 pub(crate) mod plan;
 mod ranges;
+mod secrets;
 
 use std::{pin::pin, sync::Arc};
 
@@ -26,14 +30,15 @@ use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
 use axolotl_jsonrpc::{
     error::ErrorKind,
-    reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD},
+    reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, STATE_NOT_HELD},
 };
 use axolotl_service::{http_client::Trust, http_server::Connections};
 use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
+use tokio::sync::Notify;
 
 use self::{
-    answer::Limits,
+    answer::{Limits, RawResult},
     old_node::{OldNode, Session},
     plan::{Key, Plan},
 };
@@ -49,6 +54,16 @@ use crate::{
 pub(crate) struct History {
     old: OldNode,
     limits: Limits,
+    /// Wakes the monitor when the old node has failed a client's call.
+    failed: Notify,
+}
+
+/// What the old chain has under a hash.
+enum Found<'a> {
+    /// The result of the call, which has named an old block itself.
+    Result(RawResult),
+    /// The height of the block that the call is about.
+    Block(Session<'a>, u64),
 }
 
 impl History {
@@ -59,7 +74,11 @@ impl History {
     ) -> reqwest::Result<Self> {
         let limits = Limits::new(config, connections);
         let old = OldNode::new(config.url.clone(), trust, limits.clone())?;
-        Ok(Self { old, limits })
+        Ok(Self {
+            old,
+            limits,
+            failed: Notify::new(),
+        })
     }
 
     /// Returns whether a call may be about the old chain. Until a node has reported the origin, any height may be.
@@ -73,6 +92,20 @@ impl History {
 
     /// Answers a call from the chain that it is about. `usual` answers it from this chain's nodes.
     pub(crate) async fn answer(
+        &self,
+        relay: &Relay,
+        call: &Call,
+        seen: &HeadMark,
+        usual: BoxFuture<'_, Result<Reply, Refused>>,
+    ) -> Result<Reply, Refused> {
+        let outcome = self.route(relay, call, seen, usual).await;
+        if matches!(&outcome, Err(why) if why.reason() == HISTORY_UNAVAILABLE) {
+            self.failed.notify_one();
+        }
+        outcome
+    }
+
+    async fn route(
         &self,
         relay: &Relay,
         call: &Call,
@@ -98,8 +131,9 @@ impl History {
         }
         match plan {
             Plan::Block(height) => self.read(&self.old.open(relay).await?, call, height).await,
-            Plan::Hash(key) => match self.locate(relay, key, seen).await? {
-                Some((old, height)) => self.read(&old, call, height).await,
+            Plan::Hash(key) => match self.locate(relay, call, key, seen).await? {
+                Some(Found::Result(result)) => self.write(call, &result).await,
+                Some(Found::Block(old, height)) => self.read(&old, call, height).await,
                 None => Ok(reply),
             },
             Plan::Range(range) => {
@@ -116,21 +150,18 @@ impl History {
         }
     }
 
-    /// Returns the height of the old block that a hash belongs to, if there is one.
+    /// Returns what the old chain has under a hash, unless this chain knows it.
     async fn locate(
         &self,
         relay: &Relay,
+        call: &Call,
         key: Key,
         seen: &HeadMark,
-    ) -> Result<Option<(Session<'_>, u64)>, HistoryFault> {
+    ) -> Result<Option<Found<'_>>, Refused> {
         if lookup::is_known(relay, key, seen).await {
             return Ok(None);
         }
-        let in_old_chain = pin!(async {
-            let old = self.old.open(relay).await?;
-            let height = old.height_of(key).await?;
-            Ok::<_, HistoryFault>(height.map(|height| (old, height)))
-        });
+        let in_old_chain = pin!(self.find(relay, call, key));
         let is_pooled = pin!(lookup::is_in_any_pool(relay, key, seen));
         match select(in_old_chain, is_pooled).await {
             Either::Left((Ok(found), _)) => Ok(found),
@@ -138,6 +169,31 @@ impl History {
             Either::Right((true, _)) => Ok(None),
             Either::Right((false, in_old_chain)) => in_old_chain.await,
         }
+    }
+
+    async fn find(
+        &self,
+        relay: &Relay,
+        call: &Call,
+        key: Key,
+    ) -> Result<Option<Found<'_>>, Refused> {
+        let old = self.old.open(relay).await?;
+        let is_transaction = &*call.method == "eth_getTransactionByHash";
+        // These results name their block, which saves the lookup.
+        if is_transaction || &*call.method == "eth_getTransactionReceipt" {
+            let result = old
+                .call(&call.method, &plan::forwarded_params(call)?)
+                .await??;
+            if let Some(height) = result.block_number() {
+                return Ok((height <= old.last).then_some(Found::Result(result)));
+            }
+            // Only the lookup shows whether a missing receipt is a gap.
+            if is_transaction && result.is_null() {
+                return Ok(None);
+            }
+        }
+        let height = old.height_of(key).await?;
+        Ok(height.map(|height| Found::Block(old, height)))
     }
 
     /// Forwards a call about the old block at `height`.
@@ -157,6 +213,10 @@ impl History {
                 return Err(HistoryFault::Lacks(height).into());
             }
         }
+        self.write(call, &result).await
+    }
+
+    async fn write(&self, call: &Call, result: &RawResult) -> Result<Reply, Refused> {
         let mut out = self.limits.begin(call)?;
         out.push(result.as_ref())?;
         Ok(answer::finish(out).await?)

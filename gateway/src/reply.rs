@@ -65,6 +65,16 @@ impl Refused {
         Self::new(ErrorKind::Server, error.to_string())
     }
 
+    /// Returns the error with its message passed through `hide`, and without data in which that finds something.
+    pub(crate) fn censored(mut self, hide: impl Fn(&str) -> String) -> Self {
+        self.message = hide(&self.message);
+        let data = self.data.to_string();
+        if hide(&data) != data {
+            self.data = Value::Null;
+        }
+        self
+    }
+
     /// Returns the stable code of the reason, if the node names one.
     pub(crate) fn reason(&self) -> &str {
         self.data["reason"].as_str().unwrap_or_default()

@@ -16,6 +16,8 @@ use crate::reply::Refused;
 
 /// A server that is back within this time was only restarted.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
+/// Codes with which nodes and hosted endpoints refuse a call for its rate.
+const LIMIT_CODES: [i64; 3] = [-32005, -32007, 429];
 const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
 
 /// A condition that is logged and shown at `/status`.
@@ -57,6 +59,10 @@ pub(crate) enum Warning {
         "old block {0} has transactions, which this chain lacks: the old chain is not frozen. Stop its validators, move its clients here, and send those transactions again"
     )]
     HistoryNotFrozen(u64),
+    #[error(
+        "the old chain's node does not find a transaction of its block {0} by hash, so clients get no old receipts. Restart it with --txlookuplimit 0 (GoQuorum, older geth) or --history.transactions 0 (geth), and let it finish indexing"
+    )]
+    HistoryNotIndexed(u64),
     #[error(
         "HISTORY_URL has no effect: this chain begins at block 0. Unset it, or import the old chain with its heights"
     )]
@@ -110,6 +116,7 @@ impl Warning {
             Self::History(HistoryFault::OtherChain { .. }) => "history_of_other_chain",
             Self::History(_) => "history_unreachable",
             Self::HistoryNotFrozen(_) => "history_not_frozen",
+            Self::HistoryNotIndexed(_) => "history_not_indexed",
             Self::HistoryUnused => "history_unused",
         }
     }
@@ -124,13 +131,14 @@ pub(crate) enum HistoryFault {
     Timeout,
     #[error("is busy with other calls")]
     Busy,
-    #[error("answers with HTTP {0}")]
-    Status(StatusCode),
+    #[error("answers with HTTP {status} and no JSON-RPC: {quote:?}{}", remedy(*.status))]
+    Unexpected { status: StatusCode, quote: String },
     #[error("sends an incomplete or invalid answer")]
     Unreadable,
-    #[error("refuses {method}: {message:.200}")]
+    #[error("refuses {method}: {message}")]
     Refuses {
         method: &'static str,
+        code: i64,
         message: String,
     },
     #[error("lacks data of block {0}")]
@@ -145,6 +153,25 @@ pub(crate) enum HistoryFault {
     Unchecked,
 }
 
+fn remedy(status: StatusCode) -> &'static str {
+    match status {
+        StatusCode::FORBIDDEN => {
+            " (allow the host name of HISTORY_URL with --http.vhosts in geth and GoQuorum, or --host-allowlist in Besu)"
+        }
+        _ => "",
+    }
+}
+
+impl HistoryFault {
+    /// Returns the node's error code, if it has refused a lookup because of a limit.
+    pub(crate) fn limit_code(&self) -> Option<i64> {
+        match self {
+            Self::Refuses { code, .. } if LIMIT_CODES.contains(code) => Some(*code),
+            _ => None,
+        }
+    }
+}
+
 impl From<reqwest::Error> for HistoryFault {
     fn from(error: reqwest::Error) -> Self {
         let cause = http_client::root_cause(&error.without_url());
@@ -157,8 +184,9 @@ impl From<HistoryFault> for Refused {
         let message = format!(
             "old history is unavailable: the old chain's node {fault}; try again, and check the gateway's HISTORY_URL if this persists"
         );
-        RpcError::server(message)
-            .because(HISTORY_UNAVAILABLE)
-            .into()
+        let mut refused = Self::from(RpcError::server(message).because(HISTORY_UNAVAILABLE));
+        // Clients back off by this code.
+        refused.code = fault.limit_code().unwrap_or(refused.code);
+        refused
     }
 }

@@ -27,7 +27,7 @@ use crate::{
 /// Memory for other answers while the largest one is copied, as at a node.
 const OTHER_ANSWERS_BYTES: usize = 16 << 20;
 /// Largest error, bytes. It is decoded, which takes several times as much.
-const MAX_ERROR_BYTES: usize = 256 << 10;
+pub(super) const MAX_ERROR_BYTES: usize = 256 << 10;
 /// Most items of a list: half a gigabyte of logs.
 const MAX_ITEMS: usize = 1 << 20;
 /// Time for a whole answer: the old node's and then a node's, with room for a failover.
@@ -104,6 +104,12 @@ impl RawResult {
 
     pub(super) fn decode<T: DeserializeOwned>(&self) -> Option<T> {
         json::from_slice(&self.0).ok()
+    }
+
+    /// Returns the height of the block of a transaction or receipt.
+    pub(super) fn block_number(&self) -> Option<u64> {
+        let item: Item = serde_json::from_slice(&self.0).ok()?;
+        Some(item.block_number.0)
     }
 
     /// Returns a list of logs or traces, each with the height of its block.

@@ -1,19 +1,27 @@
 //! Watches the old node in a task of its own, so that it cannot delay the failover of this chain's nodes.
+//!
+//! A hosted node bills by the call, so checks become rare while nothing changes. Clients lose nothing by that: each of their
+//! calls checks the node itself, and one that fails wakes the monitor.
 
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::U64;
 use serde_json::json;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-use super::{History, old_node::Session};
+use super::{History, index::IndexCheck, old_node::Session};
 use crate::{
     relay::Relay,
     warnings::{HistoryFault, Warning},
 };
 
-/// Pause between two checks.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between two checks while the node fails, or has blocks that are not searched yet.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest pause: an outage that no client meets is noticed within this time.
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// Most blocks that one check searches for transactions: about a second of requests.
 const BLOCKS_PER_CHECK: u64 = 1_000;
 
@@ -24,10 +32,23 @@ pub(crate) fn spawn(history: Arc<History>, relay: Relay) -> watch::Receiver<Vec<
         history,
         relay,
         scan: FreezeScan::default(),
+        index: IndexCheck::default(),
     };
     tokio::spawn(async move {
-        while warnings.send(monitor.check().await).is_ok() {
-            sleep(CHECK_INTERVAL).await;
+        let mut pause = Duration::ZERO;
+        loop {
+            let found = monitor.check().await;
+            let is_settled = monitor.is_done(&found) && found == *warnings.borrow();
+            if warnings.send(found).is_err() {
+                return;
+            }
+            pause = match is_settled {
+                true => (pause * 2).clamp(MIN_INTERVAL, MAX_INTERVAL),
+                false => Duration::ZERO,
+            };
+            sleep(MIN_INTERVAL).await;
+            let rest = pause.saturating_sub(MIN_INTERVAL);
+            let _ = timeout(rest, monitor.history.failed.notified()).await;
         }
     });
     receiver
@@ -37,9 +58,18 @@ struct Monitor {
     history: Arc<History>,
     relay: Relay,
     scan: FreezeScan,
+    index: IndexCheck,
 }
 
 impl Monitor {
+    /// Returns whether the check that gave these warnings has seen all of a working node.
+    fn is_done(&self, warnings: &[Warning]) -> bool {
+        let has_failed = warnings
+            .iter()
+            .any(|warning| matches!(warning, Warning::History(_)));
+        self.relay.client.origin().is_some() && !has_failed && !self.scan.is_behind
+    }
+
     async fn check(&mut self) -> Vec<Warning> {
         match self.relay.client.origin() {
             None => return Vec::new(),
@@ -56,6 +86,7 @@ impl Monitor {
                         "serving old history from HISTORY_URL"
                     );
                 }
+                self.index.advance(&old).await;
                 self.scan
                     .advance(&old, self.relay.client.chain_id())
                     .await
@@ -68,6 +99,7 @@ impl Monitor {
             .map(Warning::History)
             .into_iter()
             .chain(not_frozen)
+            .chain(self.index.unindexed.map(Warning::HistoryNotIndexed))
             .collect()
     }
 }
@@ -79,16 +111,20 @@ struct FreezeScan {
     empty_up_to: u64,
     /// The first block that is not.
     found: Option<u64>,
+    /// Whether the last check has left blocks to search.
+    is_behind: bool,
 }
 
 impl FreezeScan {
     async fn advance(&mut self, old: &Session<'_>, chain_id: u64) -> Result<(), HistoryFault> {
-        // In a rehearsal the old chain stays in use.
-        if old.ask::<U64>("eth_chainId", &json!([])).await? != U64::from(chain_id) {
+        let head: u64 = old.ask::<U64>("eth_blockNumber", &json!([])).await?.to();
+        // In a rehearsal, which has another chain ID, the old chain stays in use.
+        if head <= old.last
+            || old.ask::<U64>("eth_chainId", &json!([])).await? != U64::from(chain_id)
+        {
             *self = Self::default();
             return Ok(());
         }
-        let head: u64 = old.ask::<U64>("eth_blockNumber", &json!([])).await?.to();
         // The node may have been rolled back.
         self.empty_up_to = self.empty_up_to.min(head).max(old.last);
         let blocks = self.empty_up_to + 1..=head.min(self.empty_up_to + BLOCKS_PER_CHECK);
@@ -98,12 +134,12 @@ impl FreezeScan {
                 .ask("eth_getBlockTransactionCountByNumber", &block)
                 .await?;
             if !count.ok_or(HistoryFault::Lacks(height))?.is_zero() {
-                self.found = Some(height);
+                (self.found, self.is_behind) = (Some(height), false);
                 return Ok(());
             }
             self.empty_up_to = height;
         }
-        self.found = None;
+        (self.found, self.is_behind) = (None, self.empty_up_to < head);
         Ok(())
     }
 }

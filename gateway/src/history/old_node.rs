@@ -20,8 +20,9 @@ use tokio::{
 };
 
 use super::{
-    answer::{Limits, RawResult},
+    answer::{Limits, MAX_ERROR_BYTES, RawResult},
     plan::Key,
+    secrets::Secrets,
 };
 use crate::{
     call::request,
@@ -57,6 +58,7 @@ struct Inclusion {
 pub(super) struct OldNode {
     http: reqwest::Client,
     url: HistoryUrl,
+    secrets: Secrets,
     limits: Limits,
     /// The parent of this chain's genesis block.
     last: OnceCell<BlockId>,
@@ -79,6 +81,7 @@ impl OldNode {
             .build()?;
         Ok(Self {
             http,
+            secrets: Secrets::of(&url.0),
             url,
             limits,
             last: OnceCell::new(),
@@ -146,18 +149,29 @@ impl OldNode {
             .post(self.url.0.clone())
             .header(CONTENT_TYPE, "application/json");
         let response = post.body(request("1", method, params)).send().await?;
-        // Some servers send the error for invalid parameters with status 400.
-        if ![StatusCode::OK, StatusCode::BAD_REQUEST].contains(&response.status()) {
-            return Err(HistoryFault::Status(response.status()));
-        }
+        let status = response.status();
+        // Servers send errors with any status: Nethermind a limit with 503, hosted endpoints with 429.
+        let max_bytes = match status {
+            StatusCode::OK => self.limits.max_bytes,
+            _ => MAX_ERROR_BYTES,
+        };
+        let unexpected = |body: &[u8]| HistoryFault::Unexpected {
+            status,
+            quote: self.secrets.quote(body),
+        };
         let reply = Reply::read(response).await?;
-        match reply
-            .read_to_end(&self.limits.memory, self.limits.max_bytes)
-            .await
-        {
-            Ok(answer) => RawResult::read(&answer).ok_or(HistoryFault::Unreadable),
-            Err(EventError::Refused(limit)) => Ok(Err(limit.into())),
-            Err(EventError::Unavailable) => Err(HistoryFault::Unreadable),
+        let body = match reply.read_to_end(&self.limits.memory, max_bytes).await {
+            Ok(body) => body,
+            Err(_) if status != StatusCode::OK => return Err(unexpected(b"")),
+            Err(EventError::Refused(limit)) => return Ok(Err(limit.into())),
+            Err(EventError::Unavailable) => return Err(HistoryFault::Unreadable),
+        };
+        match (RawResult::read(&body), status) {
+            (Some(answer), StatusCode::OK) => Ok(answer),
+            // Like a revert, it may quote the client, who could test guesses by what gets hidden.
+            (Some(Err(why)), StatusCode::BAD_REQUEST) => Ok(Err(why)),
+            (Some(Err(why)), _) => Ok(Err(why.censored(|text| self.secrets.hide(text)))),
+            _ => Err(unexpected(&body)),
         }
     }
 }
@@ -202,7 +216,11 @@ impl Session<'_> {
         let answer = timeout(LOOKUP_TIMEOUT, self.node.post(method, params)).await;
         match answer.map_err(|_| HistoryFault::Timeout)?? {
             Ok(result) => result.decode().ok_or(HistoryFault::Unreadable),
-            Err(Refused { message, .. }) => Err(HistoryFault::Refuses { method, message }),
+            Err(Refused { code, message, .. }) => Err(HistoryFault::Refuses {
+                method,
+                code,
+                message: self.node.secrets.quote(message.as_bytes()),
+            }),
         }
     }
 

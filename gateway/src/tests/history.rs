@@ -2,7 +2,7 @@
 
 mod support;
 
-use self::support::{HEAD, LAST, NEW, OLD, hash, hex, moved};
+use self::support::{HEAD, LAST, NEW, OLD, Server, hash, hex, moved, moved_from};
 use super::*;
 use crate::warnings::Warning;
 
@@ -62,6 +62,7 @@ async fn each_block_comes_from_its_own_chain() {
             ("eth_getBlockByHash", json!([hash, false])),
             ("eth_call", json!([{}, { "blockHash": hash }])),
             ("debug_traceTransaction", json!([hash])),
+            ("trace_replayTransaction", json!([hash, ["trace"]])),
             (RECEIPT, json!([hash])),
         ] {
             let batch = json!([
@@ -308,4 +309,137 @@ async fn a_late_transaction_is_reported_except_in_a_rehearsal() {
     assert_eq!(*warnings.borrow(), [Warning::HistoryNotFrozen(LAST + 2)]);
     old.ledger().chain_id += 1;
     until("the warning ends", || warnings.borrow().is_empty()).await;
+}
+
+#[tokio::test]
+async fn the_old_nodes_errors_reach_the_client_with_any_status() {
+    let (client, old, _new) = moved(&[]).await;
+    let logs = call("eth_getLogs", &since(LAST));
+    let limit = json!({ "code": -32005, "message": "too many logs", "data": { "limit": 20_000 } });
+    old.script("eth_getLogs", json!({ "error": limit }));
+    for status in [200, 400, 403, 413, 429, 500, 503] {
+        old.ledger().status = Some(StatusCode::from_u16(status).unwrap());
+        assert_eq!(client.post(&logs).await["error"], limit, "{status}");
+    }
+    let throttled = json!({ "code": 429, "message": "slow down, swordfish", "data": "swordfish" });
+    old.ledger().status = Some(StatusCode::TOO_MANY_REQUESTS);
+    old.script("eth_getLogs", json!({ "error": throttled }));
+    assert_eq!(
+        client.post(&logs).await["error"],
+        json!({ "code": 429, "message": "slow down, …" })
+    );
+    // A rate limit also hits the check before the call.
+    old.script("eth_getBlockByNumber", json!({ "error": throttled }));
+    let answer = client.post(&logs).await;
+    assert_eq!(answer["error"]["code"], 429);
+    assert!(answer.to_string().contains("slow down, …"), "{answer}");
+    // A result counts only with status 200.
+    old.script("eth_getLogs", json!({ "result": [] }));
+    assert_eq!(
+        outcome(&client, "eth_getLogs", since(LAST)).await,
+        "history_unavailable"
+    );
+}
+
+#[tokio::test]
+async fn a_refused_host_is_quoted_with_the_flags_that_allow_it() {
+    let (client, old, _new) = moved(&[]).await;
+    old.ledger().status = Some(StatusCode::FORBIDDEN);
+    let page = format!(
+        "invalid host\u{1b} for /?key=swordfish{}",
+        "\nline".repeat(5_000)
+    );
+    old.script("eth_getBlockByNumber", page);
+    let answer = client.post(&call("eth_getLogs", &since(LAST))).await;
+    until_warned(&client, "history_unreachable").await;
+    let warnings = client.gateway.warnings.borrow().clone();
+    let warning = warnings
+        .iter()
+        .find(|warning| warning.code() == "history_unreachable");
+    let warning = warning.unwrap().to_string();
+    for text in [
+        answer["error"]["message"].as_str().unwrap(),
+        warning.as_str(),
+    ] {
+        for part in [
+            "HTTP 403",
+            "invalid host",
+            "--http.vhosts",
+            "--host-allowlist",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(
+            text.len() < 600 && !text.contains("swordfish") && !text.contains(char::is_control),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_old_receipt_or_transaction_needs_no_lookup() {
+    let (client, old, _new) = moved(&[]).await;
+    for (method, hash) in [
+        (RECEIPT, canonical(LAST)),
+        ("eth_getTransactionByHash", canonical(LAST - 1)),
+    ] {
+        assert_eq!(outcome(&client, method, json!([hash])).await, hash);
+        let calls = old.calls(RECEIPT, &hash) + old.calls("eth_getTransactionByHash", &hash);
+        assert_eq!(calls, 1, "{method}");
+    }
+}
+
+#[tokio::test]
+async fn checks_become_rare_until_a_call_fails() {
+    let old = Server::start(OLD);
+    old.script("eth_blockNumber", json!({ "result": hex(LAST) }));
+    let started = Instant::now();
+    let (client, old, _new) = moved_from(old, &[]).await;
+    until("four checks", || {
+        old.calls("eth_blockNumber", &Value::Null) >= 4
+    })
+    .await;
+    assert!(started.elapsed() >= Duration::from_secs(1 + 2 + 4));
+
+    let (up, rested) = (&client.gateway.relay.metrics.history_up, Instant::now());
+    old.ledger().chain = 3;
+    assert_eq!(
+        outcome(&client, "eth_getLogs", since(LAST)).await,
+        "history_unavailable"
+    );
+    until("the old node is down", || up.get() == 0).await;
+    old.ledger().chain = OLD;
+    until("the old node is up", || up.get() == 1).await;
+    assert!(
+        rested.elapsed() < Duration::from_secs(8),
+        "the pause was not cut short"
+    );
+}
+
+#[tokio::test]
+async fn a_pruned_transaction_index_is_found_with_few_calls() {
+    const USED_FROM: u64 = 180_000_000;
+    for has_rewards in [false, true] {
+        let old = Server::start(OLD);
+        old.script("eth_blockNumber", json!({ "result": hex(LAST) }));
+        old.ledger().used_from = Some(USED_FROM);
+        old.ledger().has_rewards = has_rewards;
+        old.ledger().is_unindexed = true;
+        let (client, old, _new) = moved_from(old, &[]).await;
+        until_warned(&client, "history_not_indexed").await;
+        let warnings = &client.gateway.warnings;
+        let warning = warnings.borrow()[0].clone();
+        // Rewards leave only samples, a hundredth of the chain apart.
+        let latest = USED_FROM + if has_rewards { LAST / 100 } else { 0 };
+        assert!(
+            matches!(warning, Warning::HistoryNotIndexed(height) if (USED_FROM..=latest).contains(&height)),
+            "{warning}"
+        );
+        for flag in ["--txlookuplimit 0", "--history.transactions 0"] {
+            assert!(warning.to_string().contains(flag), "{warning}");
+        }
+        assert!(old.ledger().requests.len() < 250);
+        old.ledger().is_unindexed = false;
+        until("the warning ends", || warnings.borrow().is_empty()).await;
+    }
 }

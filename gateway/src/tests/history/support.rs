@@ -35,6 +35,14 @@ pub(super) struct Ledger {
     pub(super) hangs: bool,
     /// A method, and the body that it gets in chunks.
     pub(super) scripted: Option<(&'static str, String)>,
+    /// The HTTP status of that body, unless it is 200.
+    pub(super) status: Option<StatusCode>,
+    /// If set, it has all early blocks, and those from this height on have a transaction.
+    pub(super) used_from: Option<u64>,
+    /// Every early block changes the state.
+    pub(super) has_rewards: bool,
+    /// Finds no early transaction by its hash.
+    pub(super) is_unindexed: bool,
     pub(super) requests: Vec<(HeaderMap, Value)>,
 }
 
@@ -59,6 +67,24 @@ impl Ledger {
             .find(|height| hex(*height) == *named || is_named(Some(hash(self.chain, *height))));
         if self.chain == NEW && quantity(named).is_some_and(|height| height < first) {
             return Err(not_held());
+        }
+        if let Some(used_from) = self.used_from.filter(|_| found.is_none()) {
+            match (method, quantity(named)) {
+                ("eth_getBlockByNumber", Some(height)) => {
+                    let is_used = height >= used_from;
+                    let changed = if is_used || self.has_rewards {
+                        height
+                    } else {
+                        0
+                    };
+                    let transactions = Vec::from_iter(is_used.then(|| hash(OLD, height)));
+                    return Ok(
+                        json!({ "stateRoot": hash(0, changed), "transactions": transactions }),
+                    );
+                }
+                (RECEIPT, _) if !self.is_unindexed => return Ok(item(used_from)),
+                _ => {}
+            }
         }
         Ok(match method {
             "axolotl_status" => json!({
@@ -105,8 +131,8 @@ async fn respond(
     ledger.requests.push((headers, call.clone()));
     let (id, method) = (&call["id"], call["method"].as_str().unwrap());
     if let Some((_, body)) = ledger.scripted.clone().filter(|(name, _)| *name == method) {
-        return Body::from_stream(futures::stream::iter([Ok::<_, Infallible>(body)]))
-            .into_response();
+        let body = Body::from_stream(futures::stream::iter([Ok::<_, Infallible>(body)]));
+        return (ledger.status.unwrap_or(StatusCode::OK), body).into_response();
     }
     let answer = match ledger.answer(method, &call["params"]) {
         Ok(result) => json!({ "jsonrpc": "2.0", "id": id, "result": result }),
@@ -121,7 +147,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    fn start(chain: u8) -> Self {
+    pub(super) fn start(chain: u8) -> Self {
         let ledger = Arc::new(Mutex::new(Ledger {
             chain,
             chain_id: 5,
@@ -144,6 +170,15 @@ impl Server {
         self.ledger.lock().unwrap()
     }
 
+    /// Returns how often a method was called with this first parameter.
+    pub(super) fn calls(&self, method: &str, first: &Value) -> usize {
+        let ledger = self.ledger();
+        let calls = ledger.requests.iter().map(|(_, call)| call);
+        calls
+            .filter(|call| call["method"] == method && call["params"][0] == *first)
+            .count()
+    }
+
     pub(super) fn script(&self, method: &'static str, body: impl ToString) {
         self.ledger().scripted = Some((method, body.to_string()));
     }
@@ -151,7 +186,12 @@ impl Server {
 
 /// Starts a gateway with these flags, the old node, and three nodes of the new chain.
 pub(super) async fn moved(flags: &[&str]) -> (Client, Server, [Server; 3]) {
-    let (old, new) = (Server::start(OLD), [NEW; 3].map(Server::start));
+    moved_from(Server::start(OLD), flags).await
+}
+
+/// As [`moved`], with this old node.
+pub(super) async fn moved_from(old: Server, flags: &[&str]) -> (Client, Server, [Server; 3]) {
+    let new = [NEW; 3].map(Server::start);
     let url = format!("http://user:swordfish@{}/?key=swordfish", old.node.address);
     let given =
         GatewayArgs::from_flags(&[&["--history-url", url.as_str()][..], flags].concat()).unwrap();
