@@ -21,7 +21,8 @@ export class Refusal extends Error {
 export async function ask(path, options = {}) {
   const headers = { ...options.headers };
   if (token) headers.authorization = `Bearer ${/^[\x21-\x7e]+$/.test(token) ? token : "-"}`;
-  const response = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" });
+  // A proxy's sign-in needs its cookie or password. The registry itself accepts neither.
+  const response = await fetch(path, { ...options, headers, cache: "no-store", credentials: "same-origin" });
   if (response.ok) return response;
   throw new Refusal(response.status, await response.json().catch(() => ({})));
 }

@@ -23,8 +23,12 @@ export class Unreachable extends Error {}
 /** Whether a call failed for want of a valid token. */
 export const needsToken = (error) => error instanceof CallError && /^(token|jwt)_/.test(error.reason);
 
+/** Whether a response is the gateway's, and not that of a proxy which wants a sign-in. */
+const isGateways = (response) => (response.ok && !response.redirected) || /realm="JSON-RPC"/.test(response.headers.get("www-authenticate") ?? "");
+
 export class Gateway {
   #token = "";
+  #isBehindSignIn = false;
 
   constructor(url) {
     this.url = url;
@@ -49,21 +53,36 @@ export class Gateway {
     }
   }
 
+  /**
+   * Sends the browser's credentials only to the page's own origin, and only if a proxy there asks for them. With them, a gateway
+   * that wants a token would open the browser's password dialog.
+   */
+  async #fetch(url, options) {
+    const send = (credentials) => fetch(url, { ...options, credentials, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (new URL(url, location.href).origin !== location.origin) return send("omit");
+    if (!this.#isBehindSignIn) {
+      // A redirect to a sign-in on another origin fails.
+      const response = await send("omit").catch((error) => (error instanceof TypeError ? null : Promise.reject(error)));
+      if (response && isGateways(response)) return response;
+    }
+    const response = await send("same-origin");
+    this.#isBehindSignIn ||= response.ok;
+    return response;
+  }
+
   /** Reads a route that needs no token, such as "status". */
   async get(path) {
-    const response = await fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await this.#fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store" });
     if (!response.ok) throw new Unreachable(`HTTP ${response.status}`);
     return response.text();
   }
 
   async #post(body) {
     const send = async () => {
-      const response = await fetch(this.url, {
+      const response = await this.#fetch(this.url, {
         method: "POST",
         headers: { "content-type": "application/json", ...(this.#token && { authorization: `Bearer ${this.#token}` }) },
         body: JSON.stringify(body),
-        credentials: "omit",
-        signal: AbortSignal.timeout(TIMEOUT_MS),
       });
       return response.json();
     };

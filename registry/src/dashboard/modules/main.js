@@ -24,7 +24,7 @@ let height = 0;
 
 choose(preferred());
 
-const settings = await read("dashboard/settings.json").catch(() => ({}));
+const settings = await read("dashboard/settings.json").catch((error) => ({ failure: error.message }));
 const gateway = new Gateway(settings.gateway_url ?? `${location.protocol}//${location.hostname}:8545`);
 const gatewayCard = new GatewayCard(byId("gateway"), gateway);
 const history = new History(byId("incidents"), byId("plots"), byId("resources"));
@@ -47,7 +47,8 @@ function showState() {
   // The explorer needs no token of the registry.
   const mode = view === "explorer" && connection.mode === "locked" ? null : connection.mode;
   byId("connection").style.visibility = mode ? "" : "hidden";
-  showNotices(status, mode, clock(connection.since), connection.refusal);
+  const unread = settings.failure === undefined ? null : t("no_settings", { why: settings.failure, url: gateway.url });
+  showNotices(status, mode, clock(connection.since), connection.refusal, unread);
   if (view === "operate") operations.update(status);
   if (!status) return;
   say(byId("chain"), status.chain_id ? t("chain", { id: status.chain_id }) : "");

@@ -199,8 +199,9 @@ function describe(condition) {
 }
 
 /** Shows what somebody should know on every view. */
-export function showNotices(status, connection, since, refusal) {
+export function showNotices(status, connection, since, refusal, unreadSettings) {
   const notices = [];
+  if (unreadSettings) notices.push({ key: "no_settings", kind: "bad", text: unreadSettings });
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
   // A standby without an active registry says whether blocks have stopped.

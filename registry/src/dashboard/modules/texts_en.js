@@ -9,6 +9,7 @@ export const texts = {
   chain: "chain {id}",
   connecting: "Connecting …", live: "Live", polling: "Polling (no stream)",
   cut: "Disconnected since {time}", locked: "Token required", locked_notice: "This registry requires a token. Enter the read token or the admin token under Operate.",
+  no_settings: "The page could not read dashboard/settings.json ({why}), so it guesses that the gateway is at {url}. Check any proxy in front of the registry, and reload.",
   cut_notice: "The registry has not responded since {time}. The data shown is from that time; the chain keeps running without the registry.",
 
   height: "Height", blocks_rate: "Blocks/s", transactions_rate: "Transactions/s", voting: "Voting", epoch: "Epoch", pool: "Pending", queued: "Queued", leader: "Leader", members: "{voting} of {all}",

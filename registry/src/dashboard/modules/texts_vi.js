@@ -9,6 +9,7 @@ export const texts = {
   chain: "chuỗi {id}",
   connecting: "Đang kết nối …", live: "Trực tiếp", polling: "Hỏi định kỳ: không có luồng",
   cut: "Mất kết nối từ {time}", locked: "Cần token", locked_notice: "Registry này chỉ cho người có token xem. Hãy nhập token đọc hoặc token quản trị ở trang Vận hành.",
+  no_settings: "Trang không đọc được dashboard/settings.json ({why}), nên đoán rằng gateway ở {url}. Hãy kiểm tra proxy phía trước registry, nếu có, rồi tải lại trang.",
   cut_notice: "Registry không trả lời từ {time}. Những gì bạn thấy là của lúc đó; bản thân chuỗi vẫn chạy mà không cần registry.",
 
   height: "Độ cao", blocks_rate: "Khối/giây", transactions_rate: "Giao dịch/giây", voting: "Bỏ phiếu", epoch: "Kỷ nguyên", pool: "Hàng chờ", queued: "Chờ nonce", leader: "Nút dẫn đầu", members: "{voting} trên {all}",

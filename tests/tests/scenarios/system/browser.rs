@@ -81,6 +81,7 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
     // The explorer comes first, while every node has the whole history.
     let mut pytest = python::pytest(&environment, &tests.join("test_explorer.py"));
     pytest
+        .arg(tests.join("test_proxy.py"))
         .arg(tests.join("test_dashboard.py"))
         .env("AXOLOTL_BINARY", binaries::axolotl()?)
         .env("AXOLOTL_PAYEE", PAYEE.to_string())
