@@ -218,6 +218,10 @@ impl Credentials {
             false => Err(CredentialsError::Invalid { name }),
         };
         let required = |name| match (self.first(&[name]), &self.file) {
+            // Left over from a syntax that the file's parser does not know. A secret may have such characters.
+            (Some(value), _) if name == KEY_ID && value.contains(['"', '\'', ',', ';']) => {
+                Err(CredentialsError::Invalid { name })
+            }
             (Some(value), _) => checked(name, value),
             (None, Some((_, form))) if name == KEY_ID => Err(CredentialsError::Form { form }),
             (None, _) => Err(CredentialsError::Lacking { name }),

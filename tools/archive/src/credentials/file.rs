@@ -39,6 +39,10 @@ pub(super) fn parse(
             Ok(document) => (of_json(&document), "JSON without AccessKeyId"),
             Err(_) => (Values::new(), "invalid JSON"),
         },
+        // Read line by line, JSON would lose its escapes and nesting.
+        Some(_) if content.contains('{') && lines.iter().any(|line| has_json_key(line)) => {
+            (Values::new(), "JSON with other text before it")
+        }
         Some(_) => match of_csv(&lines)? {
             Some(values) => (values, "CSV without an access key"),
             None => (of_profile(&lines, profile)?, "text that does not set it"),
@@ -48,6 +52,13 @@ pub(super) fn parse(
         .iter()
         .find(|(name, _)| values.contains_key(*name));
     Ok((values, other.map_or(form, |(_, form)| *form)))
+}
+
+/// Returns whether a line has the access key as a member of a JSON object.
+fn has_json_key(line: &str) -> bool {
+    line.split(['{', ','])
+        .filter_map(|member| member.trim_start().split_once(':'))
+        .any(|(name, _)| name.starts_with('"') && variable(name) == KEY_ID)
 }
 
 /// Returns the variable that a setting, field or column stands for.
@@ -161,8 +172,10 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
             .split_once(['=', ':'])?,
     };
     // No value has a space, so a comment may follow.
-    Some((
-        name,
-        unquoted(value.split_whitespace().next().unwrap_or_default()),
-    ))
+    let value = value.split_whitespace().next().unwrap_or_default();
+    // A separator after the closing quote is no part of the value.
+    let quoted = value
+        .strip_suffix([',', ';'])
+        .filter(|rest| rest.ends_with(['"', '\'']));
+    Some((name, unquoted(quoted.unwrap_or(value))))
 }

@@ -22,6 +22,8 @@ fn credentials_are_read_as_people_write_them() {
         "[default]\naws_access_key_id = id\naws_secret_access_key = a/b=\n[other]\naws_access_key_id = x",
         "[default] # ours\naws_access_key_id: id\naws_secret_access_key: a/b=\n; aws_access_key_id = x\n[other]",
         "$Env:AWS_ACCESS_KEY_ID=\"id\"\n$env:AWS_SECRET_ACCESS_KEY = 'a/b='",
+        "export AWS_ACCESS_KEY_ID=\"id\";\nexport AWS_SECRET_ACCESS_KEY='a/b=';",
+        "accessKeyId: 'id',\nsecretAccessKey: \"a/b=\",",
         "set AWS_ACCESS_KEY_ID=id\nSET \"AWS_SECRET_ACCESS_KEY=a/b=\"",
         "set -gx AWS_ACCESS_KEY_ID \"id\"\nset -gx AWS_SECRET_ACCESS_KEY \"a/b=\"",
         "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=\n// AWS_ACCESS_KEY_ID=x\nAWS_ACCESS_KEY_ID_2=x",
@@ -63,6 +65,18 @@ fn a_file_without_a_whole_key_is_described_and_not_quoted() {
         ),
         ("-----BEGIN PRIVATE KEY-----\nhidden", "PEM"),
         ("{\"AccessKeyId\": \"hidden", "invalid JSON"),
+        (
+            "// the key\n{\n  \"AccessKeyId\": \"hidden\",\n  \"SecretAccessKey\": \"hidden\"\n}",
+            "JSON with other text",
+        ),
+        (
+            "$ aws sts\n{\"Credentials\": {\"AccessKeyId\": \"hidden\", \"SecretAccessKey\": \"hidden\"}}",
+            "JSON with other text",
+        ),
+        (
+            "AWS_ACCESS_KEY_ID=hidden;\nAWS_SECRET_ACCESS_KEY=hidden;",
+            "AWS_ACCESS_KEY_ID is invalid",
+        ),
         ("User name,Password\nann,hidden", "sign-in password"),
         (
             "Access key ID,Secret access key\na,hidden\nb,hidden",
