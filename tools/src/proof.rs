@@ -2,6 +2,7 @@
 
 mod download;
 mod report;
+mod response;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -25,7 +26,7 @@ pub(crate) use self::download::save;
 /// Arguments of `axolotl verify`.
 #[derive(Args, Clone, Debug)]
 pub struct VerifyArgs {
-    /// Proof from `axolotl tx --proof` or from the explorer.
+    /// Proof from `axolotl tx --proof` or from the explorer, or a response of `axolotl_getReceiptProof`.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// SHA-256 of the chain's genesis, as printed by `axolotl genesis show`.
@@ -55,7 +56,8 @@ pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let name = args.file.display();
     let text = user_file::read_up_to(&args.file, MAX_PROOF_BYTES as u64)
         .with_context(|| format!("cannot read the proof {name}"))?;
-    let checked = ReceiptProof::parse(text.as_bytes())
+    let checked = response::unwrapped(&text)
+        .and_then(|proof| ReceiptProof::parse(proof.as_bytes()))
         .and_then(|proof| receipt_proof::verify(&proof, args.genesis_hash, args.trusted_block));
     match checked {
         Ok(receipt) if args.output.json => {

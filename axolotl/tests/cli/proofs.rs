@@ -73,6 +73,29 @@ async fn a_proof_verifies_however_it_was_saved() {
 }
 
 #[tokio::test]
+async fn a_saved_json_rpc_response_is_taken_for_its_result() {
+    let (home, (proof, genesis)) = (Home::new(), vector());
+    let verify = format!("verify p.json --genesis-hash {genesis}");
+    let save = |member: &str, value: Value| {
+        home.write(
+            "p.json",
+            &json!({ "jsonrpc": "2.0", "id": 1, member: value }).to_string(),
+        );
+    };
+    save("result", proof);
+    assert_eq!(home.json(&verify).await["verified"], true);
+    save("result", Value::Null);
+    home.fail(&verify, 1, &["JSON-RPC response without a result"])
+        .await;
+    save(
+        "error",
+        json!({ "code": -32601, "message": "no such method" }),
+    );
+    home.fail(&verify, 1, &["JSON-RPC response with an error"])
+        .await;
+}
+
+#[tokio::test]
 async fn nothing_is_verified_on_the_files_own_claim() {
     let (home, (proof, _)) = (Home::new(), vector());
     home.write("proof.json", &proof.to_string());

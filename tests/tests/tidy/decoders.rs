@@ -55,6 +55,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "the operator's own file, of at most 64 KiB",
     ),
     (
+        "tools/src/proof/response.rs",
+        "only cuts the result out of a bounded file; `receipt-proof` covers that",
+    ),
+    (
         "tools/src/restore/backup.rs",
         "read only after its password authenticated it",
     ),

@@ -1,0 +1,31 @@
+//! Finds the proof in a saved response of `axolotl_getReceiptProof`.
+
+use axolotl_chain::receipt_proof::ProofError;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::value::RawValue;
+
+#[derive(Deserialize)]
+struct Response<'a> {
+    jsonrpc: Option<IgnoredAny>,
+    #[serde(borrow)]
+    result: Option<&'a RawValue>,
+    error: Option<IgnoredAny>,
+}
+
+/// Returns the result of a JSON-RPC response, and any other text as it is.
+pub(super) fn unwrapped(text: &str) -> Result<&str, ProofError> {
+    let response = serde_json::from_str::<Response<'_>>(text).ok();
+    let Some(response) = response.filter(|response| response.jsonrpc.is_some()) else {
+        return Ok(text);
+    };
+    let detail = match (response.result, response.error) {
+        (Some(result), _) => return Ok(result.get()),
+        (None, Some(_)) => "it is a JSON-RPC response with an error",
+        (None, None) => {
+            "it is a JSON-RPC response without a result, as for an unknown or pending transaction"
+        }
+    };
+    Err(ProofError::Malformed {
+        detail: detail.to_owned(),
+    })
+}
