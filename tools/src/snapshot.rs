@@ -156,7 +156,6 @@ pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         SnapshotCommand::Export(args) => export(&args)?,
         SnapshotCommand::Import(args) => import(&args)?,
         SnapshotCommand::Verify(args) => {
-            args.records.as_deref().map(check_output).transpose()?;
             let Verified {
                 contents, records, ..
             } = verify(&args.genesis, &args.file)?;
@@ -248,18 +247,7 @@ pub(crate) fn read_file<T>(
     outcome.with_context(|| path.display().to_string())
 }
 
-/// Refuses `-`, by which users mean standard output.
-fn check_output(file: &Path) -> Result<(), Usage> {
-    if file == Path::new("-") {
-        return Err(Usage(
-            "-: this command cannot write to standard output; specify a file".to_owned(),
-        ));
-    }
-    Ok(())
-}
-
 fn export(args: &ExportArgs) -> anyhow::Result<()> {
-    check_output(&args.file)?;
     check_data_dir(&args.data_dir)?;
     if args.file.is_dir() {
         let why = "it is a directory; specify a file in it";

@@ -234,18 +234,24 @@ async fn the_output_of_solc_is_an_artifact() {
 }
 
 #[tokio::test]
-async fn a_dash_is_not_taken_for_the_name_of_a_snapshot() {
+async fn a_dash_is_not_taken_for_the_name_of_a_file() {
     let home = Home::new();
     for command in [
-        "dump",
-        "export",
-        "verify chain.snapshot --genesis genesis.json --records",
+        "snapshot dump",
+        "snapshot export",
+        "snapshot verify chain.snapshot --genesis genesis.json --records",
+        "tx 0x12 --proof",
+        "genesis template --out",
+        "genesis import old.json --out",
+        "wallet export alice --out",
+        "authority new-key",
+        "owner new-key",
+        "registry backup --password-file pw",
+        "restore --unpack",
+        "manual",
     ] {
-        home.fail(
-            &format!("snapshot {command} -"),
-            2,
-            &["cannot write to standard output"],
-        )
-        .await;
+        home.fail(&format!("{command} -"), 2, &["standard input or output"])
+            .await;
+        assert!(!home.path("-").exists(), "{command}");
     }
 }

@@ -19,6 +19,7 @@ use crate::{
     catalogue::{Role, is_path, variable_of},
     faults::Faults,
     finding::Finding,
+    marks::Stdin,
     service::{refusal, valid_items, with_default},
     sources::{Source, Sources},
 };
@@ -191,6 +192,9 @@ fn expanding(argument: Arg, sources: Sources) -> Arg {
         match (refusal(&declared, &path), path.to_str()) {
             (Some(_), Some("")) => Err("the path is empty".to_owned()),
             (Some(why), _) => Err(why),
+            (None, Some("-")) if declared.get::<Stdin>().is_none() => Err(
+                "this cannot be standard input or output; specify a path, or ./- if that is its name".to_owned(),
+            ),
             (None, Some(text)) => Ok(PathBuf::from(sources.expand(text).0)),
             (None, None) => Ok(path.into()),
         }

@@ -27,6 +27,10 @@ pub struct Secret;
 #[derive(Clone, Copy, Debug)]
 pub struct NonEmpty;
 
+/// A path for which `-` means standard input. Commands refuse `-` for any other path.
+#[derive(Clone, Copy, Debug)]
+pub struct Stdin;
+
 /// How nodes that a registry starts get a node setting. Without this mark they inherit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Managed {
@@ -115,6 +119,7 @@ impl ArgExt for Input {}
 impl ArgExt for Security {}
 impl ArgExt for Secret {}
 impl ArgExt for NonEmpty {}
+impl ArgExt for Stdin {}
 impl ArgExt for Managed {}
 impl ArgExt for Unused {}
 impl ArgExt for Foreign {}

@@ -20,7 +20,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use super::{MadeDir, StoppedNode, Unfinished, check_output, parent};
+use super::{MadeDir, StoppedNode, Unfinished, parent};
 use crate::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Time between lines of progress where there is no terminal: a replay can take hours.
@@ -44,7 +44,6 @@ pub struct DumpArgs {
 }
 
 pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
-    check_output(&args.file)?;
     check_data_dir(&args.data_dir)?;
     check_new(&args.file)?;
     let StoppedNode {

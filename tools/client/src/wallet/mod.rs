@@ -11,6 +11,7 @@ use std::{
 use alloy_primitives::B256;
 use alloy_signer_local::{MnemonicBuilder, coins_bip39::English};
 use anyhow::{Context, bail, ensure};
+use axolotl_settings::marks::Stdin;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -120,13 +121,13 @@ pub struct ImportArgs {
 #[group(required = true, multiple = false)]
 pub struct ImportFrom {
     /// File with the secret key, hexadecimal; `-` is standard input.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", add = Stdin)]
     key_file: Option<PathBuf>,
     /// Version 3 keystore file, as written by geth, eth-account and others.
     #[arg(long, value_name = "FILE")]
     keystore: Option<PathBuf>,
     /// File with an English BIP-39 mnemonic; `-` is standard input.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", add = Stdin)]
     mnemonic_file: Option<PathBuf>,
 }
 
