@@ -2,10 +2,12 @@
 //!
 //! The chain decides, not the node: one that joins, or is restored, stays readable for as long as the others do.
 
+use std::sync::Arc;
+
 use axolotl_ledger::params_schedule;
 use axolotl_storage::data_dir::note_compact;
 
-use super::{Inner, StorageError};
+use super::{Inner, StorageError, lock};
 
 impl Inner {
     /// Switches the block log and the state store to the compact formats, once the chain at the tip allows it.
@@ -25,8 +27,16 @@ impl Inner {
     /// Returns whether no node of 0.5 can follow the chain. An unreadable state counts as no; the next block asks again.
     fn allows_compact(&self) -> bool {
         let by_record = || {
-            let state = self.state_at(self.tip().head.header.number);
-            params_schedule(&self.spec, &state).is_ok_and(|all| all.newest().short_signatures)
+            let head = Arc::clone(&self.tip().head);
+            let record = Some(head.validators.record_hash());
+            let mut refused = lock(&self.compact_refused_at);
+            if *refused == record {
+                return false;
+            }
+            let schedule = params_schedule(&self.spec, &self.state_at(head.header.number));
+            let allows = schedule.map(|all| all.newest().short_signatures);
+            *refused = record.filter(|_| matches!(allows, Ok(false)));
+            allows.unwrap_or(false)
         };
         let genesis = self.spec.genesis.axolotl();
         genesis.compact_storage || genesis.short_signatures || (!self.lacks_state() && by_record())

@@ -168,6 +168,8 @@ struct Inner {
     cache: Mutex<BlockCache>,
     /// The parameters in the state of the block with this hash: they are asked for with every transaction.
     params: Mutex<Option<(B256, ParamsSchedule)>>,
+    /// The epoch record under which the compact formats were found forbidden. Only another record can allow them.
+    compact_refused_at: Mutex<Option<axolotl_common::Hash>>,
     /// Checkpoints that are served to nodes which copy the state.
     served: Mutex<Served>,
     /// Held while the lowest height with a block changes: by an adopted state, by older blocks, and by dropping some.

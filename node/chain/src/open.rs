@@ -239,6 +239,7 @@ fn open_over(
         cores: Cores::available(),
         cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
         params: Mutex::default(),
+        compact_refused_at: Mutex::default(),
         served: Mutex::default(),
         oldest_moves: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(height.0)),

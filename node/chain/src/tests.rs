@@ -31,6 +31,21 @@ fn options(checkpoint_blocks: u64) -> StorageOptions {
     }
 }
 
+/// Returns a record that succeeds the head's, and keeps its validators.
+pub(crate) fn next_record(chain: &Chain, number: u64, kind: RecordKind) -> EpochRecord {
+    let head = chain.head();
+    EpochRecord {
+        number: Epoch(number),
+        kind,
+        succeeds: head.validators.record_hash(),
+        members: head.validators.members().to_vec(),
+        base_height: head.height(),
+        expiry_height: None,
+        handover: None,
+        ownership: None,
+    }
+}
+
 const NEVER: u64 = u64::MAX;
 
 fn segment(dir: &Path) -> PathBuf {

@@ -7,7 +7,7 @@ use alloy_eips::{
 use alloy_primitives::{Address, B256, TxKind, U256, keccak256};
 use alloy_signer::SignerSync;
 use axolotl_common::{
-    Epoch, EpochRecord, Fork, ForkActivation, ForkChange, Hash, Height, ParamsChange,
+    Epoch, Fork, ForkActivation, ForkChange, Hash, Height, ParamsChange,
     membership::RecordKind,
     params::{AccountAddress, ParamsRequest, ParamsUpdate, Wei},
     recovery::restart_record,
@@ -96,17 +96,7 @@ fn creation(from: u8, code: &str) -> Tx {
 
 /// Appends a block with a record.
 fn carry(chain: &Chain, number: u64, kind: RecordKind) {
-    let head = chain.head();
-    let record = EpochRecord {
-        number: Epoch(number),
-        kind,
-        succeeds: head.validators.record_hash(),
-        members: head.validators.members().to_vec(),
-        base_height: head.height(),
-        expiry_height: None,
-        handover: None,
-        ownership: None,
-    };
+    let record = crate::tests::next_record(chain, number, kind);
     let signed = record.sign(&chain.spec().chain, &authority());
     append(chain, Vec::new(), vec![encode_record(&signed)]);
     chain.publish().unwrap();

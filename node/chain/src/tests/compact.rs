@@ -32,16 +32,11 @@ fn end_rollback(chain: &Chain) {
         height: None,
     };
     let head = chain.head();
-    let record = EpochRecord {
-        number: Epoch(1),
-        kind: RecordKind::Params(ParamsChange::Set(Box::new(request))),
-        succeeds: head.validators.record_hash(),
-        members: head.validators.members().to_vec(),
-        base_height: head.height(),
-        expiry_height: None,
-        handover: None,
-        ownership: None,
-    };
+    let record = next_record(
+        chain,
+        1,
+        RecordKind::Params(ParamsChange::Set(Box::new(request))),
+    );
     let request = encode_record(&record.sign(&chain.spec().chain, &authority()));
     append(chain, block_txs(head.header.number + 1), vec![request]);
     chain.publish().unwrap();

@@ -23,17 +23,7 @@ fn params_request(chain: &Chain, height: Option<Height>) -> (Hash, Bytes) {
         ..ParamsUpdate::default()
     };
     let change = ParamsChange::Set(Box::new(ParamsRequest { values, height }));
-    let head = chain.head();
-    let record = EpochRecord {
-        number: Epoch(2),
-        kind: RecordKind::Params(change),
-        succeeds: head.validators.record_hash(),
-        members: head.validators.members().to_vec(),
-        base_height: head.height(),
-        expiry_height: None,
-        handover: None,
-        ownership: None,
-    };
+    let record = crate::tests::next_record(chain, 2, RecordKind::Params(change));
     let chain = &chain.spec().chain;
     let hash = record.hash(chain);
     (hash, encode_record(&record.sign(chain, &authority())))
