@@ -6,7 +6,6 @@
 //! lookup     finds out whether a hash belongs to this chain
 //! ranges     joins logs and traces across the origin
 //! answer     reads and writes answers within the limits
-//! secrets    keeps the URL's credentials out of quoted answers
 //! monitor    reports an old node that is down, wrong or not frozen
 //! index      checks that the old node finds an early transaction by its hash
 //! ```
@@ -22,7 +21,6 @@ pub(crate) mod monitor;
 mod old_node;
 pub(crate) mod plan;
 mod ranges;
-mod secrets;
 
 use std::{pin::pin, sync::Arc};
 

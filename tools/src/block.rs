@@ -87,7 +87,7 @@ pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         // Another client, or an allow list, may refuse this. The builder is then unknown.
         let origin = node.origin().await.ok();
         let text = render(&block, origin);
-        let text = text.with_context(|| format!("{} gave no block: {block}", node.url()))?;
+        let text = text.with_context(|| format!("{} gave no block: {block}", node.name()))?;
         output::print(&text)?;
     }
     Ok(ExitCode::SUCCESS)
@@ -95,7 +95,7 @@ pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode>
 
 async fn missing(node: &JsonRpc, which: Which) -> anyhow::Result<String> {
     let head = node.block_number().await.map_err(advise)?;
-    let url = node.url();
+    let url = node.name();
     Ok(match which {
         Which::Latest => format!("{url} has no block yet"),
         Which::Number(number) => {

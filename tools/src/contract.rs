@@ -152,7 +152,7 @@ async fn need_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()> {
     ensure!(
         code != "0x",
         "there is no contract at {contract}; check the address, and that {} is the right chain",
-        node.url()
+        node.name()
     );
     Ok(())
 }

@@ -58,13 +58,13 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
         .await
         .map_err(advise)?;
     let status = serde_json::from_value(status)
-        .with_context(|| format!("cannot parse the status of {}", node.url()))?;
+        .with_context(|| format!("cannot parse the status of {}", node.name()))?;
     let membership = node
         .call("axolotl_getMembership", json!([]))
         .await
         .map_err(advise)?;
     let membership = serde_json::from_value(membership)
-        .with_context(|| format!("cannot parse the membership of {}", node.url()))?;
+        .with_context(|| format!("cannot parse the membership of {}", node.name()))?;
     Ok((status, membership))
 }
 
@@ -116,7 +116,7 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         .with_context(|| format!("{away:#}\nNo node is reachable either"))?;
     output::note(&format!(
         "No registry is reachable at {target}; this is what the node at {} sees.",
-        node.url()
+        node.name()
     ));
     let rows = seen_by(&own, &membership);
     if args.output.json {

@@ -163,13 +163,13 @@ pub(super) async fn transact(
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
             humantime::format_duration(args.timeout),
-            accepted(node.url(), signed.hash, nonce)
+            accepted(&node.name(), signed.hash, nonce)
         );
     };
     let success = receipt["status"] == "0x1";
     document["status"] = json!(if success { "final" } else { "failed" });
     let lines = tx::receipt_facts(&receipt);
-    facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.url()))?);
+    facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.name()))?);
     if let Some(failure) = tx::failure(&node, &receipt, abi).await {
         document["failure"] = json!(failure);
         facts.push(("Reason", failure));

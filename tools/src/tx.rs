@@ -65,7 +65,7 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         bail!(
             "{} knows no transaction {hash}: it was never sent to it, was dropped from the pool, or \
              belongs to another chain",
-            node.url()
+            node.name()
         );
     };
     if let Some(path) = &args.proof {
@@ -88,12 +88,12 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let mut lines = transaction_facts(&transaction)
-        .with_context(|| format!("{} gave no transaction: {transaction}", node.url()))?;
+        .with_context(|| format!("{} gave no transaction: {transaction}", node.name()))?;
     match &receipt {
         None => lines.push(("Status", "in the pool, not in a block yet".to_owned())),
         Some(receipt) => lines.extend(
             receipt_facts(receipt)
-                .with_context(|| format!("{} gave no receipt: {receipt}", node.url()))?,
+                .with_context(|| format!("{} gave no receipt: {receipt}", node.name()))?,
         ),
     }
     lines.extend(failure.map(|failure| ("Reason", failure)));

@@ -18,7 +18,7 @@ pub(crate) fn password(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Decodes the `%XX` escapes of a URL; any other `%` stays.
-pub fn percent_decoded(text: &str) -> Vec<u8> {
+pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {

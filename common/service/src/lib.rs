@@ -24,6 +24,7 @@
 //! | [`request_id`] | ids of requests, in log lines and answers |
 //! | [`traces`] | spans on their way to a collector |
 //! | [`rpc_access`] | who may call JSON-RPC, and which methods |
+//! | [`url_secrets`] | keys in the URL of a node, kept out of messages |
 //! | [`watchdog`] | keep-alive notifications for systemd |
 //!
 //! Nothing here knows what the process does: routes, limits and names are arguments.
@@ -51,6 +52,7 @@ pub mod signals;
 pub mod telemetry;
 pub mod tls;
 pub mod traces;
+pub mod url_secrets;
 pub mod watchdog;
 
 pub use axolotl_userfile as user_file;

@@ -10,7 +10,10 @@ use std::{
 
 use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
-use axolotl_service::http_client::{self, Trust};
+use axolotl_service::{
+    http_client::{self, Trust},
+    url_secrets::Secrets,
+};
 use reqwest::{StatusCode, header::CONTENT_TYPE, redirect::Policy};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -22,7 +25,6 @@ use tokio::{
 use super::{
     answer::{Limits, MAX_ERROR_BYTES, RawResult},
     plan::Key,
-    secrets::Secrets,
 };
 use crate::{
     call::request,

@@ -87,8 +87,8 @@ async fn common_chain_id(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
     if let Some(place) = ids.iter().position(|id| *id != first) {
         bail!(
             "{} is of chain {first}, {} of chain {}; name nodes of one chain",
-            nodes[0].url(),
-            nodes[place].url(),
+            nodes[0].name(),
+            nodes[place].name(),
             ids[place]
         );
     }

@@ -257,7 +257,7 @@ async fn count_logs(node: &JsonRpc, after: u64, end: u64) -> anyhow::Result<Vec<
         Ok::<_, RpcError>(())
     };
     let reached = timeout(CATCH_UP_TIMEOUT, reached).await;
-    reached.with_context(|| format!("{} does not reach block {end}", node.url()))??;
+    reached.with_context(|| format!("{} does not reach block {end}", node.name()))??;
     let range =
         |height: u64| json!([{ "fromBlock": U64::from(height), "toBlock": U64::from(height) }]);
     let ranges: Vec<Value> = (after + 1..=end).map(range).collect();

@@ -11,6 +11,7 @@ use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
 use alloy_rpc_client::{BatchRequest, RpcClient};
 use alloy_rpc_types_eth::{Block, TransactionReceipt, TransactionRequest};
 use alloy_transport::{RpcError as Fault, TransportError, TransportErrorKind};
+use alloy_transport_http::{Http, HttpTransportSettings};
 use anyhow::Context;
 use axolotl_common::{
     Origin, PublicKey,
@@ -20,6 +21,7 @@ use axolotl_common::{
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{ServerFault, Trust},
+    url_secrets::{self, Secrets},
 };
 use reqwest::header::HeaderValue;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -46,6 +48,7 @@ impl Endpoint {
 pub struct JsonRpc {
     node: RpcClient,
     url: String,
+    secrets: Secrets,
 }
 
 /// Why a call gave no result.
@@ -119,6 +122,8 @@ pub struct ReceiptSummary {
 
 /// Code of the error whose `data` is revert data.
 const REVERTED: i64 = 3;
+/// Largest response, so that one without end is an error. It is above what a node sends by default.
+const MAX_ANSWER_BYTES: usize = 256 << 20;
 /// Longest part of an unexpected answer that is shown.
 const SHOWN_ANSWER_CHARS: usize = 200;
 
@@ -141,18 +146,31 @@ impl JsonRpc {
 
     /// Returns a client of the node at `url` that uses these connections.
     pub fn over(http: reqwest::Client, url: &str) -> anyhow::Result<Self> {
-        let parsed = url
-            .parse()
-            .with_context(|| format!("{url}: not a URL; expected http://host:port"))?;
+        let parsed = url.parse().with_context(|| {
+            format!(
+                "{}: not a URL; expected http://host:port",
+                url_secrets::shown(url)
+            )
+        })?;
+        let secrets = Secrets::of(&parsed);
+        let limit = HttpTransportSettings::new().with_max_response_size(MAX_ANSWER_BYTES);
+        let transport = Http::with_client(http, parsed).with_settings(limit);
+        let is_local = transport.guess_local();
         Ok(Self {
-            node: RpcClient::new_http_with_client(http, parsed),
+            node: RpcClient::new(transport, is_local),
+            secrets,
             url: url.trim_end_matches('/').to_owned(),
         })
     }
 
-    /// Returns the address of the node.
+    /// Returns the address of the node, without a final slash. Its path may have a key.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Returns the address of the node for messages.
+    pub fn name(&self) -> String {
+        url_secrets::shown(&self.url)
     }
 
     fn error(&self, method: &str, fault: TransportError) -> RpcError {
@@ -160,7 +178,9 @@ impl JsonRpc {
             Fault::ErrorResp(refusal) => {
                 return refused(refusal.code, &refusal.message, refusal.data.as_deref());
             }
-            Fault::DeserError { text, .. } => return unexpected(method, &text),
+            Fault::DeserError { text, .. } => {
+                return unexpected(method, &self.secrets.quote(text.as_bytes()));
+            }
             Fault::Transport(TransportErrorKind::Custom(cause)) => {
                 match cause.downcast_ref::<reqwest::Error>() {
                     Some(http) if ServerFault::behind(http) == Some(ServerFault::OtherCa) => {
@@ -174,11 +194,12 @@ impl JsonRpc {
                     None => (cause.to_string(), false),
                 }
             }
-            Fault::Transport(other) => (other.to_string(), false),
+            // This has the status, and then the whole body.
+            Fault::Transport(other) => (self.secrets.quote(other.to_string().as_bytes()), false),
             other => return unexpected(method, &other.to_string()),
         };
         RpcError::Unreachable {
-            url: self.url.clone(),
+            url: self.name(),
             why,
             is_silent,
         }
@@ -473,7 +494,7 @@ fn decoded<T: DeserializeOwned>(method: &str, answer: &Value) -> Result<T, RpcEr
 pub fn unexpected(method: &str, answer: &str) -> RpcError {
     RpcError::Unexpected {
         method: method.to_owned(),
-        answer: answer.chars().take(SHOWN_ANSWER_CHARS).collect(),
+        answer: printable(&String::from_iter(answer.chars().take(SHOWN_ANSWER_CHARS))).into_owned(),
     }
 }
 

@@ -12,12 +12,11 @@ use alloy_primitives::Address;
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
-    basic_auth::redacted,
     bearer::{BearerToken, NoToken},
     http_client::{Trust, is_loopback},
     registry_urls::{InvalidUrl, RegistryUrls},
     rpc_access::{Unauthorized, read_client_token, read_plain_token},
-    user_file,
+    url_secrets, user_file,
 };
 use axolotl_settings::value;
 use clap::Args;
@@ -305,7 +304,7 @@ pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
         true => "; percent-encode special characters in the password, which is not shown here",
         false => "",
     };
-    let url = redacted(url);
+    let url = url_secrets::shown(url);
     Usage(format!(
         "{option} {url:?}: expected an address such as {example}{hint}"
     ))

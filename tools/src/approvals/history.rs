@@ -45,7 +45,7 @@ pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastChange>> {
             ensure!(
                 follows,
                 "{} lacks the record before epoch {}; ask another node with --rpc",
-                node.url(),
+                node.name(),
                 change.epoch
             );
             all.push(change);

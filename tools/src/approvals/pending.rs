@@ -103,7 +103,7 @@ async fn at_node(node: &JsonRpc) -> anyhow::Result<Vec<Reviewed>> {
     let status: NodeSelfStatus = match node.get("axolotl_status", json!([true])).await {
         Err(RpcError::Refused { code, .. }) if code == ErrorKind::InvalidParams as i64 => bail!(
             "{} runs an older release, which does not show its records; ask an upgraded node with --rpc, or use that release's program",
-            node.url()
+            node.name()
         ),
         status => status.map_err(advise)?,
     };
@@ -200,7 +200,7 @@ async fn deliver(
         ensure!(
             Instant::now() < deadline,
             "record {record}: {} did not take the approval; the record was withdrawn, or the key has no say in it",
-            node.url()
+            node.name()
         );
     }
 }

@@ -45,13 +45,13 @@ pub(crate) async fn save(
         .with_context(|| {
             format!(
                 "the proof from {} does not verify, and was not saved",
-                node.url()
+                node.name()
             )
         })?;
     ensure!(
         receipt.transaction == hash,
         "{} sent the proof of another transaction; ask another node with --rpc",
-        node.url()
+        node.name()
     );
     files::replace(path, &bytes).with_context(|| format!("cannot write {}", path.display()))
 }
@@ -72,7 +72,7 @@ async fn fetch(
         ensure!(
             more.next != Some(next),
             "{} repeats a page of the proof; ask another node with --rpc",
-            node.url()
+            node.name()
         );
         added_bytes += serde_json::to_vec(&more)?.len();
         ensure!(
@@ -86,7 +86,7 @@ async fn fetch(
 }
 
 async fn page(node: &JsonRpc, hash: B256, query: ProofQuery) -> anyhow::Result<ReceiptProof> {
-    let url = node.url();
+    let url = node.name();
     match node.get(METHOD, json!([hash, query])).await {
         Ok(Some(page)) => Ok(page),
         Ok(None) => Err(anyhow!(

@@ -72,7 +72,7 @@ async fn doubts(
     anyhow::ensure!(
         Some(node.chain_id().await?) == status.chain_id,
         "{} serves another chain",
-        node.url()
+        node.name()
     );
     let (mut doubts, has_fees) = (Vec::new(), super::of(status)?.in_force.base_fee_floor > 0);
     for account in roles.grant.iter().map(|account| Address::from(account.0)) {

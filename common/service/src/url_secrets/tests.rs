@@ -19,3 +19,16 @@ fn a_quote_is_short_and_has_no_secret_or_control_character() {
     let page = format!("{start}path-key{}", "y".repeat(1 << 20));
     assert_eq!(secrets.quote(page.as_bytes()), format!("{start}…"));
 }
+
+#[test]
+fn a_url_is_shown_without_password_path_or_query() {
+    for (url, expected) in [
+        ("http://node:8545", "http://node:8545"),
+        ("http://node:8545/", "http://node:8545"),
+        ("https://ann:made-up@node/v1/key", "https://node/…"),
+        ("https://node?key=made-up", "https://node/…"),
+        ("node/v1/key", "node/…"),
+    ] {
+        assert_eq!(shown(url), expected);
+    }
+}

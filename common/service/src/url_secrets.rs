@@ -1,10 +1,11 @@
-//! Keeps the credentials in `HISTORY_URL` out of what the gateway quotes: a proxy's error page may repeat the request.
+//! Keeps the credentials in a node's URL out of messages. Hosted nodes have their key in the path or the query, and a proxy's
+//! error page may repeat the request.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, fmt};
 
-use axolotl_common::text::printable;
-use axolotl_service::basic_auth::{self, percent_decoded};
 use reqwest::Url;
+
+use crate::basic_auth::{self, percent_decoded};
 
 /// A shorter part of a URL, such as `v1` or `rpc`, is no key, and occurs in ordinary text.
 const MIN_SECRET_BYTES: usize = 6;
@@ -13,11 +14,33 @@ const MAX_QUOTE_CHARS: usize = 200;
 /// Bytes of a body that are searched, so that a secret which begins within the quote is found whole.
 const SEARCHED_BYTES: usize = 16 << 10;
 
+/// Returns a URL for output, with `…` in place of its path and query, and without a password. It need not be valid.
+pub fn shown(url: &str) -> String {
+    let url = basic_auth::redacted(url);
+    let host = url.find("://").map_or(0, |scheme| scheme + "://".len());
+    match url[host..]
+        .find(['/', '?', '#'])
+        .map(|end| url.split_at(host + end))
+    {
+        Some((origin, "/")) => origin.to_owned(),
+        Some((origin, _)) => format!("{origin}/…"),
+        None => url,
+    }
+}
+
 /// The parts of a URL that may be credentials, longest first.
-pub(super) struct Secrets(Vec<String>);
+#[derive(Clone)]
+pub struct Secrets(Vec<String>);
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secrets(…)")
+    }
+}
 
 impl Secrets {
-    pub(super) fn of(url: &Url) -> Self {
+    /// Finds them.
+    pub fn of(url: &Url) -> Self {
         let (_, header) = basic_auth::split(url.as_str());
         let basic = header
             .as_ref()
@@ -41,19 +64,27 @@ impl Secrets {
     }
 
     /// Returns a text with `…` in place of each secret.
-    pub(super) fn hide(&self, text: &str) -> String {
+    pub fn hide(&self, text: &str) -> String {
         self.0.iter().fold(text.to_owned(), |text, secret| {
             text.replace(secret.as_str(), "…")
         })
     }
 
     /// Returns the beginning of a body on one line, without secrets or control characters.
-    pub(super) fn quote(&self, body: &[u8]) -> String {
+    pub fn quote(&self, body: &[u8]) -> String {
         let text = self.hide(&String::from_utf8_lossy(
             &body[..body.len().min(SEARCHED_BYTES)],
         ));
-        let beginning: String = text.chars().take(MAX_QUOTE_CHARS).collect();
-        printable(beginning.trim()).into_owned()
+        let shown = |c: char| match c {
+            c if c.is_whitespace() => ' ',
+            c if c.is_ascii_graphic() || c.is_alphanumeric() || c == '…' => c,
+            _ => char::REPLACEMENT_CHARACTER,
+        };
+        text.trim()
+            .chars()
+            .take(MAX_QUOTE_CHARS)
+            .map(shown)
+            .collect()
     }
 }
 
