@@ -1,5 +1,6 @@
 """Peak memory of `genesis import --from-rpc`, against a mock node that computes its accounts from their numbers."""
 
+import contextlib
 import json
 import os
 import subprocess
@@ -65,7 +66,9 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response_only(200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(body)
+        # The import hangs up on a batch that is too large, and asks for less.
+        with contextlib.suppress(ConnectionError):
+            self.wfile.write(body)
 
 
 def measured_import(chain: Chain, *arguments: str) -> tuple[Any, float]:

@@ -49,6 +49,7 @@ from .delay import peer_round_trip
 from .large_state import account, start_large
 from .migration import migration
 from .old_chains import adopt_filled, backfill, restore
+from .replay import replay
 
 Figures = Iterator[tuple[str, float]]
 
@@ -624,6 +625,7 @@ def upgrade(chain: Chain) -> Figures:
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, pacing, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery,
-                 hang, state, replacement, resync, backfill, grown, overload, distant, backup, restore, upgrade, migration)
+                 hang, state, replacement, resync, backfill, grown, overload, distant, backup, restore, upgrade, migration,
+                 replay)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

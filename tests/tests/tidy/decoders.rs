@@ -252,6 +252,18 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
+        "tools/genesis/src/import/old_node/transport.rs",
+        "bounded answers of the node that the user of a command names",
+    ),
+    (
+        "tools/genesis/src/import/replay/block.rs",
+        "a field of such an answer",
+    ),
+    (
+        "tools/genesis/src/import/replay/state.rs",
+        "a file of the same command; one that cannot be read counts as none",
+    ),
+    (
         "tools/genesis/src/import/download/journal.rs",
         "a file of the same command; one that cannot be read counts as none",
     ),

@@ -34,7 +34,13 @@ const ONLY_IN: [(&str, &[&str]); 14] = [
     ("bollard", &["registry/docker/src"]),
     ("k8s_openapi", &["registry/kubernetes/src"]),
     ("kube", &["registry/kubernetes/src"]),
-    ("revm", &["node/ledger/src/execution"]),
+    (
+        "revm",
+        &[
+            "node/ledger/src/execution",
+            "tools/genesis/src/import/replay",
+        ],
+    ),
     ("bft", &["node/consensus/src/context"]),
     ("bft_types", &["node/consensus/src/context"]),
     ("hyper_util", &["common/service/src/http_server"]),
@@ -43,6 +49,7 @@ const ONLY_IN: [(&str, &[&str]); 14] = [
     (
         "redb",
         &[
+            "tools/genesis/src/import/replay",
             "node/storage/src/state_store",
             "node/storage/src/schema",
             "node/storage/src/checked_file",

@@ -18,6 +18,8 @@ mod heights;
 mod old_node;
 mod own;
 mod reader;
+mod receipts;
+mod replay;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -73,11 +75,11 @@ pub struct ImportArgs {
     #[arg(required_unless_present_all = ["state", "chain_id"], required_unless_present = "from_rpc")]
     file: Option<PathBuf>,
     /// State dump to use instead of the accounts in the genesis: the output of `geth dump`, in either form, or of
-    /// `anvil --dump-state` or `axolotl snapshot dump`. It is checked against its state root, if it has one.
+    /// `anvil --dump-state`, `vm.dumpState` or `axolotl snapshot dump`. It is checked against its state root, if it has one.
     #[arg(long, value_name = "DUMP")]
     state: Option<PathBuf>,
-    /// Read the state from this running node of the old chain, and keep the heights. It needs preimages and
-    /// `debug_accountRange`, or else traces of all blocks. After an interruption, the same command resumes.
+    /// Read the state from this running node of the old chain, and keep the heights. If the node cannot list its state,
+    /// the import executes all old blocks. It resumes after an interruption, and continues a rehearsal in the same directory.
     #[arg(long, value_name = "URL", conflicts_with = "state")]
     from_rpc: Option<String>,
     /// Continue the old block numbers after the block of --state. Axolotl's dumps name that block. For others, BLOCKS is the
@@ -161,7 +163,7 @@ impl Options {
 
 impl ImportArgs {
     /// Connects to the node that a flag names.
-    fn old_node(&self) -> anyhow::Result<Option<OldNode>> {
+    fn old_node(&self, progress: &ProgressBar) -> anyhow::Result<Option<OldNode>> {
         let (flag, url) = match (&self.from_rpc, &self.keep_heights) {
             (Some(_), Some(Some(_))) => bail!(Usage(
                 "--from-rpc keeps the heights of its node; omit --keep-heights".to_owned()
@@ -175,7 +177,7 @@ impl ImportArgs {
         };
         let rpc_token_file = self.rpc_token_file.clone();
         let token = RpcTokenArgs { rpc_token_file }.read()?;
-        OldNode::connect(flag, url, token.as_ref()).map(Some)
+        OldNode::connect(flag, url, token.as_ref(), progress).map(Some)
     }
 
     /// Reads the blocks that `--keep-heights` names for a dump.
@@ -332,74 +334,7 @@ fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
 /// # Errors
 /// When an input is wrong or incomplete, the chain would be less protected than the old one, or nodes would refuse it.
 pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
-    let out = &args.out;
-    let check_new = || {
-        ensure!(
-            out.symlink_metadata().is_err(),
-            "cannot write {}: it must not exist yet; specify another file",
-            out.display()
-        );
-        Ok(())
-    };
-    check_new()?;
-    let mut options = args.options()?;
-    let genesis = args.file.as_deref().map(Input::open).transpose()?;
-    let mut dump = args.state.as_deref().map(Input::open).transpose()?;
-    let node = args.old_node()?;
-    if let Some(node) = &node {
-        options.old_chain_id = Some(node.chain_id);
-        options.is_rehearsal = args.chain_id.is_some_and(|id| id != node.chain_id);
-    }
-    if let Some(dump) = &mut dump
-        && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
-    {
-        options.continue_after(ancestry);
-    }
-    let scratch = out.with_file_name(".");
-    let cannot_write = || format!("cannot write {}", out.display());
-    let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
-    let progress = new_bar();
-    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
-    let publish = |partial: &Path, report: Report| {
-        progress.finish_and_clear();
-        let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
-        let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
-        // Last of all, to see the transactions that arrived during the import.
-        if let Some((node, head)) = frozen.zip(report.old_head)
-            && node.check_frozen(head, &new_bar())? > 0
-        {
-            warnings.push(format!(
-                "the old chain made empty blocks after block {}; stop its validators if they still run, or it can accept \
-                 transactions that the new chain lacks",
-                head.number
-            ));
-        }
-        check_new()?;
-        fs::rename(partial, out).with_context(cannot_write)?;
-        anyhow::Ok((report, warnings))
-    };
-    let (report, warnings) = if let (Some(node), None) = (&node, &dump) {
-        let download = Download::open(node, out, &progress)?;
-        let outcome = download
-            .import(genesis, &mut options)
-            .and_then(|report| publish(&download.template(), report));
-        if let Err(error) = download.close(outcome.as_ref().err()) {
-            output::note(&format!("warning: {error}"));
-        }
-        outcome?
-    } else {
-        let partial = out.with_added_extension("partial");
-        let file = File::create_new(&partial).map_err(|error| match error.kind() {
-            ErrorKind::AlreadyExists => anyhow!(
-                "{} exists: another import is running, or was interrupted; remove it",
-                partial.display()
-            ),
-            _ => anyhow::Error::new(error).context(cannot_write()),
-        })?;
-        write_template(genesis, dump, &options, &scratch, file, &progress)
-            .and_then(|report| publish(&partial, report))
-            .inspect_err(|_| drop(fs::remove_file(&partial)))?
-    };
+    let (out, (report, warnings)) = (&args.out, import(args)?);
     if args.standard_contracts == Some(Selection::All) {
         warn_of_deployer();
     }
@@ -423,6 +358,85 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Writes the template, and returns the report and the warnings.
+fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
+    let out = &args.out;
+    let check_new = || {
+        ensure!(
+            out.symlink_metadata().is_err(),
+            "cannot write {}: it must not exist yet; specify another file",
+            out.display()
+        );
+        Ok(())
+    };
+    check_new()?;
+    let mut options = args.options()?;
+    let genesis = args.file.as_deref().map(Input::open).transpose()?;
+    let mut dump = args.state.as_deref().map(Input::open).transpose()?;
+    let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
+    let progress = new_bar();
+    let node = args.old_node(&progress)?;
+    if let Some(node) = &node {
+        options.old_chain_id = Some(node.chain_id);
+        options.is_rehearsal = args.chain_id.is_some_and(|id| id != node.chain_id);
+    }
+    if let Some(dump) = &mut dump
+        && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
+    {
+        options.continue_after(ancestry);
+    }
+    let scratch = out.with_file_name(".");
+    let cannot_write = || format!("cannot write {}", out.display());
+    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
+    let publish = |partial: &Path, report: Report| {
+        progress.finish_and_clear();
+        let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
+        let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
+        if let Some((node, head)) = node.as_ref().zip(report.old_head) {
+            warnings.extend(receipts::check(
+                node,
+                head.number,
+                report.first_transaction,
+            )?);
+        }
+        // Last of all, to see the transactions that arrived during the import.
+        if let Some((node, head)) = frozen.zip(report.old_head)
+            && node.check_frozen(head, &new_bar())? > 0
+        {
+            warnings.push(format!(
+                "the old chain made empty blocks after block {}; stop its validators if they still run, or it can accept \
+                 transactions that the new chain lacks",
+                head.number
+            ));
+        }
+        check_new()?;
+        fs::rename(partial, out).with_context(cannot_write)?;
+        anyhow::Ok((report, warnings))
+    };
+    if let (Some(node), None) = (&node, &dump) {
+        let mut download = Download::open(node, out, &progress)?;
+        let outcome = download
+            .import(genesis, &mut options)
+            .and_then(|report| publish(&download.template(), report));
+        if let Err(error) = download.close(outcome.as_ref().err(), options.is_rehearsal) {
+            output::note(&format!("warning: {error}"));
+        }
+        outcome
+    } else {
+        let partial = out.with_added_extension("partial");
+        let file = File::create_new(&partial).map_err(|error| match error.kind() {
+            ErrorKind::AlreadyExists => anyhow!(
+                "{} exists: another import is running, or was interrupted; remove it",
+                partial.display()
+            ),
+            _ => anyhow::Error::new(error).context(cannot_write()),
+        })?;
+        write_template(genesis, dump, &options, &scratch, file, &progress)
+            .and_then(|report| publish(&partial, report))
+            .inspect_err(|_| drop(fs::remove_file(&partial)))
+    }
 }
 
 /// Runs [`convert`], and syncs the file.

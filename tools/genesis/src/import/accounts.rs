@@ -66,8 +66,8 @@ pub(super) enum StateFault {
     )]
     LongEntry,
     #[error(
-        "not a state dump: expected `accounts`, or a first line with only the `root`, as `geth dump` and `anvil \
-         --dump-state` write them"
+        "not a state dump: expected `accounts`, accounts by address, or a first line with only the `root`, as `geth dump`, \
+         `anvil --dump-state` and `vm.dumpState` write them"
     )]
     NoDump,
     #[error(
@@ -171,6 +171,26 @@ impl OldAccount {
     }
 }
 
+/// A part of a state.
+pub(super) enum Entry {
+    Account(OldAccount),
+    Slot(Address, B256, U256),
+}
+
+impl Entry {
+    pub(super) fn hash(&self) -> B256 {
+        keccak256(match self {
+            Self::Account(account) => account.encode(),
+            Self::Slot(address, slot, value) => [
+                address.as_slice(),
+                slot.as_slice(),
+                &value.to_be_bytes::<32>(),
+            ]
+            .concat(),
+        })
+    }
+}
+
 /// Takes accounts in any order, each after its slots.
 pub(super) struct Accounts {
     records: Sorter,
@@ -201,6 +221,11 @@ impl Accounts {
             short_addresses: Vec::new(),
             contracts: AffectedContracts::default(),
         }
+    }
+
+    /// Returns an empty set with the same scratch directory.
+    pub(super) fn another(&self) -> Self {
+        Self::new(&self.scratch)
     }
 
     /// Adds a slot of the next account.
@@ -238,20 +263,21 @@ impl Accounts {
         }
     }
 
-    /// Visits each account, and each of its slots.
-    pub(super) fn for_each_key(
+    /// Visits each account, followed by its slots.
+    pub(super) fn for_each(
         self,
-        mut visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
-    ) -> Result<(), FileError> {
+        mut visit: impl FnMut(Entry) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let (mut records, mut address) = (self.records.sorted()?, Address::ZERO);
         while let Some((key, record)) = records.next()? {
-            if key[KIND] == ACCOUNT {
-                address = OldAccount::decode(&record).address;
-            }
-            visit(
-                address,
-                (key[KIND] == SLOT).then(|| B256::from_slice(&record[..32])),
-            )?;
+            visit(if key[KIND] == ACCOUNT {
+                let account = OldAccount::decode(&record);
+                address = account.address;
+                Entry::Account(account)
+            } else {
+                let (slot, value) = record.split_at(32);
+                Entry::Slot(address, B256::from_slice(slot), U256::from_be_slice(value))
+            })?;
         }
         Ok(())
     }

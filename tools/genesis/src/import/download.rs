@@ -1,67 +1,79 @@
 //! `--from-rpc`: downloads the state of a running node as a dump, which is then imported like any other.
 //!
 //! ```text
-//! debug_accountRange ──pages──────────────────────────────────────────────▶ dump
-//! or else: genesis, blocks, traces ──keys, sorted on disk──▶ values at the head ──▶ dump
+//! pages:  debug_accountRange, debug_storageRangeAt ─────────────────────────────▶ dump
+//! replay: genesis and blocks, executed here ──┬─keys, sorted on disk──▶ values at the head ──▶ dump
+//! traces: genesis, blocks and their traces ───┘
 //! ```
 //!
-//! Neither way is trusted to be complete: the state root of the head decides. Each step appends to a journal in the directory
-//! `TEMPLATE.download`, so the same command resumes after an interruption.
+//! No method is trusted to be complete: the state root of the head decides, and the next method is tried if it differs. Each
+//! step saves its progress in a [`Directory`], so the same command resumes after an interruption.
 
+mod directory;
 mod journal;
 mod keys;
 mod pages;
+mod storage;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod traces;
 mod values;
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::File,
     io,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use alloy_primitives::{Address, B256};
 use anyhow::Context;
 use axolotl_client::output;
-use axolotl_storage::files::{At, FileError, remove_if_there};
+use axolotl_storage::files::{At, FileError};
 use indicatif::ProgressBar;
+use serde::{Deserialize, Serialize};
 
-use self::keys::Keys;
+use self::{
+    directory::{Directory, GENESIS, KEYS, PAGES, REPLAY, TEMPLATE, VALUES},
+    keys::{Key, Keys},
+    traces::Untraceable,
+};
 use super::{
     Input, Options,
     accounts::{Accounts, StateFault},
     heights::{Ancestry, OldHead},
     in_file,
-    old_node::{HeadFault, OldNode},
+    old_node::{HeadFault, OldNode, is_unsupported},
     read_settings,
+    replay::{self, Replay, ReplayFault},
     report::Report,
     write_template,
 };
 
-/// The block that is being downloaded.
-const HEAD: &str = "head.json";
-/// A copy of the genesis, which is read several times and may come from a pipe.
-const GENESIS: &str = "old-genesis.json";
-const TEMPLATE: &str = "template.partial";
-const PAGES: &str = "pages.journal";
-const KEYS: &str = "keys.journal";
-const VALUES: &str = "values.journal";
-const JOURNALS: [&str; 3] = [PAGES, KEYS, VALUES];
+/// Blocks by which a rehearsal may trail a running chain when it starts to read values. A default geth keeps 128 states.
+const MAX_LAG_BLOCKS: u64 = 16;
+/// Most passes in which a replay chases a running chain.
+const MAX_PASSES: usize = 8;
 const UNTRACED: &str = "Pass the genesis that the old chain started from, with all its accounts. If its client changes state \
                         outside of transactions, use a node with preimages and debug_accountRange";
 
-/// What genesis and traces did not reveal.
+/// A way to the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Method {
+    Pages,
+    Replay,
+    Traces,
+}
+
+/// What the genesis and the blocks did not reveal.
 #[derive(Debug, thiserror::Error)]
-enum IncompleteState {
+pub(super) enum IncompleteState {
     #[error(
-        "{0} has storage slots that are neither in the genesis nor in a trace, so the state root differs. {UNTRACED}"
+        "{0} has storage slots that neither the genesis nor a block revealed, so the state root differs. {UNTRACED}"
     )]
     Slots(Address),
     #[error(
-        "the {accounts} accounts in the genesis and the traces have the state root {found}, but the block has {stated}, so \
+        "the {accounts} accounts in the genesis and the blocks have the state root {found}, but the block has {stated}, so \
          accounts or slots are missing. {UNTRACED}"
     )]
     Accounts {
@@ -71,12 +83,29 @@ enum IncompleteState {
     },
 }
 
-/// The directory of a download, locked against other imports.
+/// Returns whether an error concerns only the method that was tried.
+fn allows_another_method(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(StateFault::is_incomplete)
+        || error.is::<pages::Unsupported>()
+        || error.is::<ReplayFault>()
+        || error.is::<Untraceable>()
+        || error.is::<IncompleteState>()
+}
+
+/// Returns whether an error shows that the keys which were found are wrong.
+fn discredits_keys(error: &anyhow::Error) -> bool {
+    error.is::<IncompleteState>() || error.downcast_ref().is_some_and(ReplayFault::is_divergence)
+}
+
+/// One run of `--from-rpc`.
 pub(super) struct Download<'a> {
     node: &'a OldNode,
-    directory: PathBuf,
+    directory: Directory,
     progress: &'a ProgressBar,
-    _lock: File,
+    /// The name of the genesis file, if there is one.
+    genesis: Option<String>,
+    /// The method that was tried last.
+    method: Method,
 }
 
 impl<'a> Download<'a> {
@@ -86,47 +115,88 @@ impl<'a> Download<'a> {
         out: &Path,
         progress: &'a ProgressBar,
     ) -> anyhow::Result<Self> {
-        let directory = out.with_added_extension("download");
-        if !directory.is_dir() {
-            // Besu's genesis files often have private keys.
-            DirBuilder::new()
-                .mode(0o700)
-                .create(&directory)
-                .at("create", &directory)?;
-        }
-        let lock = File::open(&directory).at("open", &directory)?;
-        lock.try_lock().with_context(|| {
-            format!(
-                "cannot lock {}; is another import running?",
-                directory.display()
-            )
-        })?;
         Ok(Self {
             node,
-            directory,
+            directory: Directory::open(node, out)?,
             progress,
-            _lock: lock,
+            genesis: None,
+            method: Method::Pages,
         })
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.directory.join(name)
     }
 
     /// Returns where [`Self::import`] writes the template.
     pub(super) fn template(&self) -> PathBuf {
-        self.path(TEMPLATE)
+        self.directory.file(TEMPLATE)
     }
 
-    /// Chooses the block: that of an interrupted download, unless it is outdated or its state is pruned. Traces stay valid
-    /// for any block of a chain.
-    fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
-        let earlier = match journal::load::<OldHead>(&self.path(HEAD))? {
-            Some(head) if self.node.has(head)? => Some(head),
-            _ => None,
+    /// Downloads the state, and writes the template.
+    pub(super) fn import(
+        &mut self,
+        genesis: Option<Input<'_>>,
+        options: &mut Options,
+    ) -> anyhow::Result<Report> {
+        if let Some(mut genesis) = genesis {
+            let copy = self.directory.file(GENESIS);
+            let mut file = File::create(&copy).at("create", &copy)?;
+            io::copy(&mut genesis.content, &mut file)
+                .with_context(|| format!("cannot copy {}", genesis.name))?;
+            self.genesis = Some(genesis.name);
+        }
+        let follows_head = options.is_rehearsal && options.at_block.is_none();
+        let ancestry = self.choose_head(options)?;
+        let verb = match self.directory.interrupted() == Some(ancestry.head) {
+            true => "Resuming",
+            false => "Starting",
         };
+        let head = ancestry.head.number;
+        self.note(&format!("{verb} the download of the state at block {head}"));
+        self.turn_to(ancestry, options)?;
+        // Faults of the settings should not wait for the download.
+        let accounts = &mut Accounts::new(self.directory.path());
+        read_settings(self.genesis()?, true, options, accounts, self.progress)
+            .map_err(|error| in_file(error, self.genesis.as_deref()))?;
+
+        // The chain is frozen, so no time goes to a method that failed in the rehearsal.
+        let mut methods = [Method::Pages, Method::Replay, Method::Traces];
+        methods.sort_by_key(|method| Some(*method) != self.directory.rehearsed());
+        let mut failures: Vec<anyhow::Error> = Vec::new();
+        for method in methods {
+            self.method = method;
+            if let Some(failure) = failures.last() {
+                self.note(&match failure.is::<StateFault>() {
+                    true => "The node cannot list its state: it lacks preimages".to_owned(),
+                    false => format!("Trying another way, because {failure:#}"),
+                });
+            }
+            let outcome = match method {
+                Method::Pages => self.by_pages(options),
+                Method::Replay => self.by_replay(options, follows_head),
+                Method::Traces => self.by_traces(options),
+            };
+            let failure = match outcome {
+                Err(error) if allows_another_method(&error) => error,
+                outcome => return outcome,
+            };
+            // Values that another method has read so far stay, for it to resume.
+            self.directory
+                .discard(match failure.is::<IncompleteState>() {
+                    true => &[VALUES],
+                    false => &[PAGES],
+                })?;
+            failures.push(failure);
+        }
+        // That a default node has neither pages nor traces is no news.
+        let weight = |error: &anyhow::Error| (discredits_keys(error), error.is::<Untraceable>());
+        Err(failures
+            .into_iter()
+            .max_by_key(weight)
+            .expect("each method has failed"))
+    }
+
+    /// Chooses the block: that of an interrupted download, unless it is outdated or its state is pruned.
+    fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
         let mut at_block = options.at_block;
-        if let (None, Some(head)) = (at_block, earlier)
+        if let (None, Some(head)) = (at_block, self.directory.interrupted())
             && self.node.has_state(head)?
         {
             match self.check_frozen(head, options) {
@@ -139,18 +209,13 @@ impl<'a> Download<'a> {
         if options.at_block.is_some() {
             self.check_frozen(ancestry.head, options)?;
         }
-        let (verb, outdated): (_, &[&str]) = match earlier {
-            Some(head) if head == ancestry.head => ("Resuming", &[]),
-            Some(_) => ("Starting", &[PAGES, VALUES]),
-            None => ("Starting", &JOURNALS),
-        };
-        self.discard(outdated)?;
-        journal::save(&self.path(HEAD), &ancestry.head)?;
-        self.note(&format!(
-            "{verb} the download of the state at block {}",
-            ancestry.head.number
-        ));
         Ok(ancestry)
+    }
+
+    fn turn_to(&mut self, ancestry: Ancestry, options: &mut Options) -> Result<(), FileError> {
+        self.directory.turn_to(&ancestry)?;
+        options.continue_after(ancestry);
+        Ok(())
     }
 
     fn check_frozen(&self, head: OldHead, options: &Options) -> anyhow::Result<()> {
@@ -160,112 +225,162 @@ impl<'a> Download<'a> {
         }
     }
 
-    /// Downloads the state, and writes the template.
-    pub(super) fn import(
-        &self,
-        mut genesis: Option<Input<'_>>,
-        options: &mut Options,
-    ) -> anyhow::Result<Report> {
-        let copy = self.path(GENESIS);
-        if let Some(genesis) = &mut genesis {
-            let mut file = File::create(&copy).at("create", &copy)?;
-            io::copy(&mut genesis.content, &mut file)
-                .with_context(|| format!("cannot copy {}", genesis.name))?;
+    fn genesis(&self) -> anyhow::Result<Option<Input<'static>>> {
+        let open = |name| {
+            Ok(Input {
+                name,
+                ..Input::open(&self.directory.file(GENESIS))?
+            })
+        };
+        self.genesis.clone().map(open).transpose()
+    }
+
+    fn by_pages(&self, options: &Options) -> anyhow::Result<Report> {
+        let (head, dump) = (chosen(options).head, self.directory.file(PAGES));
+        pages::download(self.node, head, &dump, self.progress)
+            .map_err(|error| self.explain_state(error, head))?;
+        self.convert(&dump, options)
+    }
+
+    /// With `follows_head`, it turns to the node's newest block after the replay, which may have taken hours.
+    fn by_replay(&mut self, options: &mut Options, follows_head: bool) -> anyhow::Result<Report> {
+        let (path, scratch) = (self.directory.file(REPLAY), self.directory.path());
+        let genesis = replay::Genesis::read(|| self.genesis(), scratch, self.progress)?;
+        let head = chosen(options).head.number;
+        let mut replay = Replay::open(self.node, genesis, &path, head, self.progress)?;
+        self.note(&match replay.next_height() {
+            first if first <= head => format!("Executing the blocks from {first} to {head}"),
+            _ => "All blocks were executed before".to_owned(),
+        });
+        replay.advance(chosen(options).head)?;
+        for _ in 0..MAX_PASSES {
+            if !follows_head
+                || self.directory.has_progress(VALUES)
+                || self.node.height()? <= chosen(options).head.number + MAX_LAG_BLOCKS
+            {
+                break;
+            }
+            self.turn_to(self.node.ancestry(None)?, options)?;
+            replay.advance(chosen(options).head)?;
         }
-        let name = genesis.map(|genesis| genesis.name);
-        let genesis = || {
-            name.clone()
-                .map(|name| Input::open(&copy).map(|input| Input { name, ..input }))
-                .transpose()
-        };
-        let ancestry = self.choose_head(options)?;
-        let (head, root) = (ancestry.head.number, ancestry.state_root);
-        options.continue_after(ancestry);
-        let (node, scratch, progress) = (self.node, &self.directory, self.progress);
-        // Faults of the settings should not wait for the download.
-        read_settings(
-            genesis()?,
-            true,
-            options,
-            &mut Accounts::new(scratch),
-            progress,
-        )
-        .map_err(|error| in_file(error, name.as_deref()))?;
-        let convert = |dump: &Path| {
-            let dump = Input {
-                name: format!("the state of block {head}"),
-                ..Input::open(dump)?
-            };
-            let file = File::create(self.template()).at("create", &self.template())?;
-            write_template(genesis()?, Some(dump), options, scratch, file, progress)
-        };
+        let (mut keys, _) = self.untraced_keys(options)?;
+        let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
+        let mut report = self.by_keys(keys, options)?;
+        (report.replay, report.first_transaction) =
+            (findings.comparison, findings.first_transaction);
+        Ok(report)
+    }
 
-        let dump = self.path(PAGES);
-        let why = match pages::download(node, head, &dump, progress).and_then(|()| convert(&dump)) {
-            Err(error) if error.downcast_ref().is_some_and(StateFault::is_incomplete) => {
-                "the node lacks preimages".to_owned()
-            }
-            Err(error) if error.is::<pages::Unsupported>() => format!("{error:#}"),
-            outcome => return outcome,
-        };
-        self.discard(&[PAGES])?;
-        self.note(&format!("Tracing all blocks, because {why}"));
+    fn by_traces(&self, options: &Options) -> anyhow::Result<Report> {
+        self.note("Tracing the blocks");
+        let (mut keys, first) = self.untraced_keys(options)?;
+        let heights = first..=chosen(options).head.number;
+        let path = self.directory.file(KEYS);
+        traces::collect(self.node, heights, &path, &mut keys, self.progress)?;
+        self.by_keys(keys, options)
+    }
 
+    /// Returns the keys that no block shows, and the first block after the genesis.
+    fn untraced_keys(&self, options: &Options) -> anyhow::Result<(Keys, u64)> {
+        let (scratch, head) = (self.directory.path(), chosen(options).head.number);
         let mut keys = Keys::new(scratch);
-        let origin = keys.add_untraced(node, genesis()?, head, scratch, progress)?;
-        traces::collect(
-            node,
-            origin.first_block().0..=head,
-            &self.path(KEYS),
-            &mut keys,
-            progress,
-        )?;
-        let dump = self.path(VALUES);
+        let origin = keys.add_untraced(self.node, self.genesis()?, head, scratch, self.progress)?;
+        Ok((keys, origin.first_block().0))
+    }
+
+    fn by_keys(&self, keys: Keys, options: &Options) -> anyhow::Result<Report> {
+        let (old, dump) = (chosen(options), self.directory.file(VALUES));
         self.note("Reading accounts and storage");
-        values::download(node, head, root, keys, &dump, progress)
-            .with_context(|| format!("cannot read the state of block {head}"))?;
-        convert(&dump).map_err(|error| match error.downcast_ref() {
-            Some(&StateFault::Storage(address)) => IncompleteState::Slots(address).into(),
-            Some(&StateFault::Root {
-                accounts,
-                found,
-                stated,
-            }) => IncompleteState::Accounts {
-                accounts,
-                found,
-                stated,
-            }
-            .into(),
-            _ => error,
+        let (head, root) = (old.head.number, old.state_root);
+        values::download(self.node, head, root, keys, &dump, self.progress)
+            .map_err(|error| self.explain_state(error, old.head))?;
+        self.convert(&dump, options)
+            .map_err(|error| match error.downcast_ref() {
+                Some(&StateFault::Storage(address)) => IncompleteState::Slots(address).into(),
+                Some(&StateFault::Root {
+                    accounts,
+                    found,
+                    stated,
+                }) => IncompleteState::Accounts {
+                    accounts,
+                    found,
+                    stated,
+                }
+                .into(),
+                _ => error,
+            })
+    }
+
+    /// Adds the remedy to an error in reading the state of `head`.
+    fn explain_state(&self, error: anyhow::Error, head: OldHead) -> anyhow::Error {
+        if allows_another_method(&error) {
+            return error;
+        }
+        let is_pruned = is_unsupported(&error)
+            && self.node.height().is_ok_and(|height| height > head.number)
+            && self.node.has_state(head).is_ok_and(|has| !has);
+        let number = head.number;
+        error.context(match is_pruned {
+            true => format!(
+                "the node has pruned the state of block {number}; disconnect it from its peers, so that its head stays, and \
+                 import that head"
+            ),
+            false => format!("cannot read the state of block {number}"),
         })
     }
 
-    /// Removes the download, unless another attempt after this error can use it. Files of others stay.
-    pub(super) fn close(self, error: Option<&anyhow::Error>) -> Result<(), FileError> {
-        remove_if_there(&self.template())?;
-        remove_if_there(&self.path(GENESIS))?;
-        let has_progress = JOURNALS
-            .iter()
-            .any(|name| journal::has_checkpoint(&self.path(name)));
-        if has_progress && error.is_some_and(|error| !error.is::<IncompleteState>()) {
-            self.note(&format!(
-                "Run the command again to resume, or remove {} to start over",
-                self.directory.display()
-            ));
-            return Ok(());
-        }
-        self.discard(&JOURNALS)?;
-        remove_if_there(&self.path(HEAD))?;
-        fs::remove_dir(&self.directory).at("remove", &self.directory)
+    fn convert(&self, dump: &Path, options: &Options) -> anyhow::Result<Report> {
+        let dump = Input {
+            name: format!("the state of block {}", chosen(options).head.number),
+            ..Input::open(dump)?
+        };
+        let file = File::create(self.template()).at("create", &self.template())?;
+        let (genesis, scratch) = (self.genesis()?, self.directory.path());
+        write_template(genesis, Some(dump), options, scratch, file, self.progress)
     }
 
-    fn discard(&self, journals: &[&str]) -> Result<(), FileError> {
-        journals
+    /// Removes the download, unless a later run can use it: after a rehearsal, or after this `error`.
+    pub(super) fn close(
+        self,
+        error: Option<&anyhow::Error>,
+        is_rehearsal: bool,
+    ) -> Result<(), FileError> {
+        let directory = &self.directory;
+        directory.tidy()?;
+        let path = directory.path().display();
+        let has_progress = [PAGES, KEYS, VALUES]
             .iter()
-            .try_for_each(|name| journal::remove(&self.path(name)))
+            .any(|journal| directory.has_progress(journal))
+            || directory.file(REPLAY).exists();
+        match error {
+            None if is_rehearsal && self.method != Method::Pages => {
+                self.note(&format!(
+                    "Kept {path}: the next import into the same directory continues from this block"
+                ));
+                self.directory.keep_keys(self.method)
+            }
+            // Keys that once gave the right root are worth days.
+            Some(error)
+                if directory.rehearsed().is_some() || (has_progress && !discredits_keys(error)) =>
+            {
+                self.note(&format!(
+                    "Run the command again to resume, or remove {path} to start over"
+                ));
+                Ok(())
+            }
+            _ => self.directory.remove(),
+        }
     }
 
     fn note(&self, text: &str) {
         self.progress.suspend(|| output::note(text));
     }
+}
+
+/// Returns the block that is being downloaded.
+fn chosen(options: &Options) -> &Ancestry {
+    options
+        .ancestry
+        .as_ref()
+        .expect("a download has chosen its block")
 }

@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 use super::report::{Reason, Report};
 
 /// Blocks whose hashes `BLOCKHASH` returns.
-const BLOCKHASH_WINDOW: u64 = 256;
+pub(super) const BLOCKHASH_WINDOW: u64 = 256;
+/// Blocks that a chain without finality, such as one of Clique, may yet replace.
+pub(super) const REORG_DEPTH: u64 = 64;
 /// GoQuorum's Raft counts nanoseconds. In that unit this is the year 1973; in seconds no clock gets there.
 const MIN_NANOSECOND_TIME: u64 = 100_000_000_000_000_000;
 
@@ -54,6 +56,7 @@ pub(super) struct OldBlock {
     parent_hash: B256,
     state_root: B256,
     timestamp: U64,
+    gas_limit: Option<U256>,
     pub(super) miner: Option<Address>,
     #[serde(default)]
     pub(super) transactions: Vec<IgnoredAny>,
@@ -65,6 +68,9 @@ pub(super) struct OldBlock {
 #[derive(Debug, Deserialize)]
 pub(super) struct Withdrawal {
     pub(super) address: Address,
+    /// In gwei.
+    #[serde(default)]
+    pub(super) amount: U256,
 }
 
 impl OldBlock {
@@ -87,6 +93,8 @@ pub(super) struct OldHead {
 pub(super) struct Ancestry {
     pub(super) head: OldHead,
     pub(super) state_root: B256,
+    /// That of the head. Validators may have moved it far from that of the genesis.
+    pub(super) gas_limit: Option<u64>,
     /// From the head backwards.
     hashes: Vec<B256>,
 }
@@ -104,6 +112,7 @@ impl Ancestry {
         Ok(Self {
             head,
             state_root,
+            gas_limit: None,
             hashes,
         })
     }
@@ -135,7 +144,10 @@ impl Ancestry {
             hash: last.hash,
             timestamp: last.timestamp.to(),
         };
-        Self::new(head, last.state_root, hashes)
+        Ok(Self {
+            gas_limit: last.gas_limit.map(|gas| gas.saturating_to()),
+            ..Self::new(head, last.state_root, hashes)?
+        })
     }
 
     /// Reads a sequence of blocks, JSON-RPC responses with blocks, or arrays of either.
@@ -172,6 +184,12 @@ impl Ancestry {
             return Err(HeightFault::OtherHeight(head.number));
         }
         Self::new(head, root, vec![head.hash])
+    }
+
+    /// Returns height and hash of the newest block that no reorganization should replace.
+    pub(super) fn settled(&self) -> (u64, B256) {
+        let depth = (self.hashes.len() - 1).min(REORG_DEPTH as usize);
+        (self.head.number - depth as u64, self.hashes[depth])
     }
 
     /// Returns the hashes as storage of the EIP-2935 contract, which `BLOCKHASH` reads.

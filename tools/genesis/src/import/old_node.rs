@@ -1,38 +1,45 @@
 //! A blocking JSON-RPC client for a node of the old chain.
 
-use std::{io::Write, ops::RangeInclusive, time::Duration};
+mod pacing;
+#[cfg(test)]
+mod tests;
+mod transport;
 
-use alloy_primitives::{Address, U64, U256};
-use anyhow::{Context, bail};
-use axolotl_client::{
-    http,
-    json_rpc::{JsonRpc, RpcError},
-    options::check_url,
+use std::{
+    collections::VecDeque,
+    iter,
+    ops::RangeInclusive,
+    sync::{Mutex, MutexGuard},
+    time::{Duration, Instant},
 };
-use axolotl_service::{basic_auth, bearer::BearerToken, http_client::Trust};
+
+use alloy_primitives::{Address, B256, U64, U256};
+use anyhow::Context;
+use axolotl_client::{options::check_url, output};
+use axolotl_service::bearer::BearerToken;
 use indicatif::ProgressBar;
-use reqwest::header::{AUTHORIZATION, HeaderMap};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
 
+use self::{
+    pacing::Backoff,
+    transport::{Limits, Outcome, Transport},
+};
+pub(super) use self::{pacing::PageSize, transport::CallError};
 use super::{
     begin,
     heights::{Ancestry, OldBlock, OldHead, oldest_readable},
 };
 
-/// A trace, or a page with a large contract, may take minutes.
-const READ_TIMEOUT: Duration = Duration::from_secs(600);
-/// Timeout of the first call, so that a wrong address fails soon.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Backoff while the node is unreachable or overloaded.
-const RETRY_DELAYS_MS: [u64; 4] = [100, 400, 1_500, 5_000];
-/// Error codes for a timeout and for a rate limit.
-const TRANSIENT_CODES: [i64; 2] = [-32002, -32005];
-/// HTTP statuses of a rate limit, and of a proxy that cannot reach the node.
-const TRANSIENT_STATUSES: [u16; 4] = [429, 502, 503, 504];
-/// Blocks in one batch; each may list thousands of transactions.
-const BATCH_BLOCKS: u64 = 64;
+/// How long a request is retried: enough for a node to restart, and for a rate limit per minute.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The same for the first call, whose failure more likely means a wrong URL.
+const FIRST_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delays from this length on are announced.
+const NOTABLE_DELAY: Duration = Duration::from_secs(3);
+/// Most calls in one batch. By default geth takes 1,000, and Besu 1,024.
+const BATCH_CALLS: usize = 256;
 const GET_BLOCK: &str = "eth_getBlockByNumber";
 
 /// Why a block is not the end of the old chain.
@@ -50,11 +57,11 @@ pub(super) enum HeadFault {
 }
 
 pub(super) struct OldNode {
-    rpc: JsonRpc,
-    /// For responses that do not fit into memory.
-    http: reqwest::Client,
-    credentials: HeaderMap,
+    transport: Transport,
     runtime: Runtime,
+    batch_size: Mutex<PageSize>,
+    /// The bar that notes must not overwrite.
+    progress: ProgressBar,
     pub(super) chain_id: u64,
 }
 
@@ -64,107 +71,151 @@ impl OldNode {
         flag: &str,
         url: &str,
         token: Option<&BearerToken>,
+        progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         check_url(flag, url)?;
-        let runtime = runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let client = |timeout| http::rpc_client(url, Trust::System, token, timeout);
-        let chain_id = runtime.block_on(client(CONNECT_TIMEOUT)?.chain_id());
-        let credentials = basic_auth::split(url).1.map(|value| (AUTHORIZATION, value));
-        Ok(Self {
-            chain_id: chain_id.with_context(|| {
-                format!("{flag} needs the HTTP JSON-RPC port of a running node, and --rpc-token-file if that requires a token")
-            })?,
-            rpc: client(READ_TIMEOUT)?,
-            http: http::client_of(Trust::System, token, READ_TIMEOUT)?,
-            credentials: HeaderMap::from_iter(credentials),
-            runtime,
-        })
-    }
-
-    /// Repeats a request that fails with a transient [`RpcError`].
-    pub(super) fn with_retries<T>(
-        &self,
-        mut request: impl FnMut() -> anyhow::Result<T>,
-    ) -> anyhow::Result<T> {
-        for delay in RETRY_DELAYS_MS.map(Duration::from_millis) {
-            match request() {
-                Err(error) if is_transient(&error) => self
-                    .runtime
-                    .block_on(async { tokio::time::sleep(delay).await }),
-                outcome => return outcome,
+        let mut node = Self {
+            transport: Transport::new(url, token)?,
+            runtime: runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?,
+            batch_size: Mutex::new(PageSize::new(BATCH_CALLS)),
+            progress: progress.clone(),
+            chain_id: 0,
+        };
+        let mut retries = node.retries();
+        let chain_id = loop {
+            match node.call::<U64>("eth_chainId", &json!([]), Limits::FIRST) {
+                Err(error) if error.is_rate_limit() => retries.wait(error, RETRY_TIMEOUT),
+                Err(error) => retries.wait(error, FIRST_RETRY_TIMEOUT),
+                Ok(id) => break id.to(),
             }
-        }
-        request()
+            .with_context(|| format!("{flag} needs the HTTP JSON-RPC port of a running node"))?;
+        };
+        node.chain_id = chain_id;
+        Ok(node)
     }
 
+    fn retries(&self) -> Retries<'_> {
+        Retries {
+            node: self,
+            backoff: Backoff::new(),
+            first_failure: None,
+        }
+    }
+
+    fn call<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        params: &Value,
+        limits: Limits,
+    ) -> Result<T, CallError> {
+        let call = self.transport.call(method, params, limits);
+        self.transport
+            .parse(self.runtime.block_on(call)?.get().as_bytes())
+    }
+
+    /// Calls a method, and retries while its failure is transient.
     pub(super) fn get<T: DeserializeOwned>(
         &self,
         method: &'static str,
         params: &Value,
     ) -> anyhow::Result<T> {
-        self.with_retries(|| {
-            Ok(self
-                .runtime
-                .block_on(self.rpc.get(method, params.clone()))?)
-        })
-        .context(method)
+        self.page(method, &mut PageSize::new(1), |_| params.clone())
     }
 
-    /// Calls a method with each of the parameters, in one batch. A call that fails there is repeated alone when its result
-    /// is taken, because nodes limit the length, size and time of a batch.
+    /// As [`Self::get`], but fails at once where the node may have found the request too large.
+    pub(super) fn try_large<T: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        params: &Value,
+    ) -> Result<T, CallError> {
+        let mut retries = self.retries();
+        loop {
+            match self.call(method, params, Limits::WHOLE) {
+                Err(error) if !error.is_overload() => retries.wait(error, RETRY_TIMEOUT)?,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// As [`Self::get`], with `params` for a number of items, which shrinks while the node fails under it.
+    pub(super) fn page<T: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        size: &mut PageSize,
+        params: impl Fn(usize) -> Value,
+    ) -> anyhow::Result<T> {
+        let mut retries = self.retries();
+        loop {
+            let items = size.get();
+            let limits = match items {
+                1 => Limits::WHOLE,
+                _ => Limits::DIVISIBLE,
+            };
+            match self.call(method, &params(items), limits) {
+                Ok(page) => {
+                    size.note_success();
+                    return Ok(page);
+                }
+                Err(error) if error.is_overload() && size.shrink_below(items) => {}
+                Err(error) => retries.wait(error, RETRY_TIMEOUT).context(method)?,
+            }
+        }
+    }
+
+    /// Calls a method with each of the parameters, in batches that are sent as their results are taken. A call that fails in
+    /// its batch is repeated alone, because nodes limit the length, size and time of a batch.
     pub(super) fn batch<T: DeserializeOwned>(
         &self,
         method: &'static str,
-        params: Vec<Value>,
+        params: impl IntoIterator<Item = Value>,
     ) -> impl Iterator<Item = anyhow::Result<T>> {
-        let results =
-            (params.len() > 1).then(|| self.runtime.block_on(self.rpc.batch(method, &params)));
-        let mut results = results.and_then(Result::ok).into_iter().flatten();
-        params.into_iter().map(move |params| {
-            let result = results
-                .next()
-                .and_then(|result| T::deserialize(result.ok()?).ok());
-            result.map_or_else(|| self.get(method, &params), Ok)
+        let mut params = params.into_iter();
+        let (mut waiting, mut outcomes) = (VecDeque::new(), VecDeque::new());
+        iter::from_fn(move || {
+            if outcomes.is_empty() {
+                let room = BATCH_CALLS - waiting.len();
+                waiting.extend(params.by_ref().take(room));
+                outcomes = self.send_batch(method, waiting.make_contiguous()).into();
+            }
+            let params = waiting.pop_front()?;
+            Some(match outcomes.pop_front() {
+                Some(Ok(json)) => self.transport.parse(json.get().as_bytes()).context(method),
+                _ => self.get(method, &params),
+            })
         })
     }
 
-    /// Copies the response to a call to `out`, whatever its size.
-    pub(super) fn stream(
-        &self,
-        method: &str,
-        params: &Value,
-        out: &mut dyn Write,
-    ) -> anyhow::Result<()> {
-        let unreachable = |error: reqwest::Error| RpcError::Unreachable {
-            url: self.rpc.url().to_owned(),
-            why: http::cause(&error),
-            is_silent: error.is_connect() || error.is_timeout(),
-        };
-        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-        let request = self
-            .http
-            .post(self.rpc.url())
-            .headers(self.credentials.clone())
-            .json(&call);
-        self.runtime.block_on(async {
-            let mut response = request.send().await.map_err(unreachable)?;
-            if TRANSIENT_STATUSES.contains(&response.status().as_u16()) {
-                bail!(RpcError::Unreachable {
-                    url: self.rpc.url().to_owned(),
-                    why: format!("HTTP {}", response.status()),
-                    is_silent: false,
-                });
+    /// Returns the outcomes of as many of the first calls as the node takes in a batch; none if it takes no batch now.
+    fn send_batch(&self, method: &str, params: &[Value]) -> Vec<Outcome> {
+        loop {
+            let calls = self.batch_size().get().min(params.len());
+            if calls < 2 {
+                self.batch_size().note_success();
+                return Vec::new();
             }
-            while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
-                out.write_all(&chunk)?;
+            let batch = self.transport.batch(method, &params[..calls]);
+            // Besu's error for a long batch has the code of a rate limit, so waiting is left to single calls.
+            let Ok(outcomes) = self.runtime.block_on(batch) else {
+                self.batch_size().shrink_below(calls);
+                continue;
+            };
+            let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
+            if errors.any(|error| error.is_overload() || error.is_rate_limit()) {
+                self.batch_size().shrink_below(calls);
+            } else {
+                self.batch_size().note_success();
             }
-            Ok(())
-        })
+            return outcomes;
+        }
     }
 
-    fn height(&self) -> anyhow::Result<u64> {
+    fn batch_size(&self) -> MutexGuard<'_, PageSize> {
+        self.batch_size.lock().expect("no holder panics")
+    }
+
+    pub(super) fn height(&self) -> anyhow::Result<u64> {
         Ok(self.get::<U64>("eth_blockNumber", &json!([]))?.to())
     }
 
@@ -173,21 +224,31 @@ impl OldNode {
         &self,
         heights: RangeInclusive<u64>,
     ) -> impl Iterator<Item = anyhow::Result<OldBlock>> {
-        let last = *heights.end();
-        heights
-            .step_by(BATCH_BLOCKS as usize)
-            .flat_map(move |first| {
-                let heights = first..=last.min(first.saturating_add(BATCH_BLOCKS - 1));
-                let params = heights
-                    .clone()
-                    .map(|height| json!([U64::from(height), false]));
-                self.batch::<Option<OldBlock>>(GET_BLOCK, params.collect())
-                    .zip(heights)
-                    .map(|(block, height)| {
-                        let block = block?.filter(|block| block.number() == height);
-                        Ok(block.ok_or(HeadFault::Missing(height))?)
-                    })
+        self.blocks_as(heights, false, OldBlock::number)
+    }
+
+    /// As [`Self::blocks`], in another form.
+    pub(super) fn blocks_as<T: DeserializeOwned>(
+        &self,
+        heights: RangeInclusive<u64>,
+        with_transactions: bool,
+        number: fn(&T) -> u64,
+    ) -> impl Iterator<Item = anyhow::Result<T>> {
+        let params = heights
+            .clone()
+            .map(move |height| json!([U64::from(height), with_transactions]));
+        self.batch::<Option<T>>(GET_BLOCK, params)
+            .zip(heights)
+            .map(move |(block, height)| {
+                let block = block?.filter(|block| number(block) == height);
+                Ok(block.ok_or(HeadFault::Missing(height))?)
             })
+    }
+
+    /// Returns the uncle of a block.
+    pub(super) fn uncle(&self, block: B256, index: usize) -> anyhow::Result<OldBlock> {
+        let params = json!([block, U64::from(index)]);
+        self.get("eth_getUncleByBlockHashAndIndex", &params)
     }
 
     /// Reads the last blocks up to `at_block`, or up to the node's head.
@@ -206,10 +267,9 @@ impl OldNode {
     }
 
     /// Returns whether the block is part of the node's chain.
-    pub(super) fn has(&self, head: OldHead) -> anyhow::Result<bool> {
-        let block: Option<OldBlock> =
-            self.get(GET_BLOCK, &json!([U64::from(head.number), false]))?;
-        Ok(block.is_some_and(|block| block.hash == head.hash))
+    pub(super) fn has(&self, number: u64, hash: B256) -> anyhow::Result<bool> {
+        let block: Option<OldBlock> = self.get(GET_BLOCK, &json!([U64::from(number), false]))?;
+        Ok(block.is_some_and(|block| block.hash == hash))
     }
 
     /// Returns whether the node still serves the state of a block. After pruning, clients answer with an error or `null`.
@@ -227,7 +287,7 @@ impl OldNode {
         head: OldHead,
         progress: &ProgressBar,
     ) -> anyhow::Result<u64> {
-        if !self.has(head)? {
+        if !self.has(head.number, head.hash)? {
             return Err(HeadFault::Reorganized(head.number).into());
         }
         let (head, last) = (head.number, self.height()?);
@@ -245,19 +305,44 @@ impl OldNode {
     }
 }
 
-fn is_transient(error: &anyhow::Error) -> bool {
-    match error.downcast_ref() {
-        Some(RpcError::Unreachable { .. }) => true,
-        Some(RpcError::Refused { code, .. }) => TRANSIENT_CODES.contains(code),
-        _ => false,
+/// The attempts at one request.
+struct Retries<'a> {
+    node: &'a OldNode,
+    backoff: Backoff,
+    first_failure: Option<Instant>,
+}
+
+impl Retries<'_> {
+    /// Waits before the next attempt. Returns the error if it is permanent, or if the attempts have failed for `timeout`.
+    fn wait(&mut self, error: CallError, timeout: Duration) -> Result<(), CallError> {
+        let failing_for = self
+            .first_failure
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        if !error.is_transient() || failing_for >= timeout {
+            return Err(error);
+        }
+        let delay = self.backoff.delay(error.retry_after());
+        if delay >= NOTABLE_DELAY {
+            let text = format!("Retrying in {} s: {error}", delay.as_secs());
+            self.node.progress.suspend(|| output::note(&text));
+        }
+        let runtime = &self.node.runtime;
+        runtime.block_on(async { tokio::time::sleep(delay).await });
+        Ok(())
     }
+}
+
+/// Returns whether the node did not recover in time. No other way to its state would work either.
+pub(super) fn is_outage(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(CallError::is_transient)
 }
 
 /// Returns whether the node answered, and would give the same error again.
 pub(super) fn is_unsupported(error: &anyhow::Error) -> bool {
-    error.is::<RpcError>() && !is_transient(error)
+    error.is::<CallError>() && !is_outage(error)
 }
 
 fn is_not_held(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(RpcError::Refused { reason: Some(code), .. }) if code == "block_not_held")
+    matches!(error.downcast_ref(), Some(CallError::Refused { reason: Some(code), .. }) if code == "block_not_held")
 }

@@ -6,10 +6,12 @@
 //! | `axolotl snapshot dump` | the same, with its block as `head` in the first line |
 //! | `geth dump --iterative=false`, `debug_accountRange` | `{"root": …, "accounts": {ADDRESS: …}}`, with `next` if another such page follows |
 //! | `anvil --dump-state` | `{"accounts": {ADDRESS: …}}` between blocks and transactions, without a root |
+//! | Foundry's `vm.dumpState` | `{ADDRESS: …}` |
 
 use std::{
     fmt,
     io::{Cursor, Read},
+    mem,
     rc::Rc,
 };
 
@@ -44,7 +46,7 @@ const FIELDS: [&str; 8] = [
 ];
 
 /// Returns the fields of a genesis, with `true` for `alloc`. Its accounts go to `accounts`; where a dump replaces them, only their
-/// code is inspected.
+/// code is inspected. Of two `alloc`, the one that the old client ignores has `false`.
 pub(super) fn genesis(
     file: impl Read,
     accounts: &mut Accounts,
@@ -53,8 +55,43 @@ pub(super) fn genesis(
     let (mut pass, mut text) = Pass::open(file, accounts)?;
     pass.keeps_accounts = !has_dump;
     let read = Object(&mut pass, Kind::Genesis).deserialize(&mut text);
-    read.and_then(|fields| text.end().map(|()| fields))
-        .map_err(|error| pass.explain(&error))
+    let mut fields = read
+        .and_then(|fields| text.end().map(|()| fields))
+        .map_err(|error| pass.explain(&error))?;
+    if let Some(wrapped) = pass.wrapped
+        && choose_alloc(&mut fields) == Place::Wrapped
+    {
+        *pass.accounts = wrapped;
+    }
+    Ok(fields)
+}
+
+/// Where an `alloc` is.
+#[derive(PartialEq)]
+enum Place {
+    Top,
+    /// In the object `genesis`, as with Polygon Edge and Besu's generator.
+    Wrapped,
+}
+
+/// Returns which `alloc` the old client reads in a file with a `genesis` object, and marks the other one.
+fn choose_alloc(fields: &mut Map<String, Value>) -> Place {
+    fn field<'a>(fields: &'a mut Map<String, Value>, wanted: &str) -> Option<&'a mut Value> {
+        let mut all = fields.iter_mut();
+        all.find_map(|(name, value)| name.eq_ignore_ascii_case(wanted).then_some(value))
+    }
+    let is_geths = field(fields, "config").is_some() && field(fields, "alloc").is_some();
+    let (place, other) = match is_geths {
+        true => (
+            Place::Top,
+            field(fields, "genesis").and_then(Value::as_object_mut),
+        ),
+        false => (Place::Wrapped, Some(fields)),
+    };
+    if let Some(ignored) = other.and_then(|other| field(other, "alloc")) {
+        *ignored = Value::Bool(false);
+    }
+    place
 }
 
 /// Reads the accounts of a dump, and returns its state root if it has one.
@@ -93,6 +130,8 @@ struct Pass<'a> {
     meter: Rc<Meter>,
     accounts: &'a mut Accounts,
     keeps_accounts: bool,
+    /// The accounts in the object `genesis`, if there is one.
+    wrapped: Option<Accounts>,
     /// What ended the parser, if the text itself is JSON.
     fault: Option<StateFault>,
 }
@@ -119,6 +158,7 @@ impl<'a> Pass<'a> {
             meter,
             accounts,
             keeps_accounts: true,
+            wrapped: None,
             fault: None,
         };
         Ok((pass, serde_json::Deserializer::from_reader(metered)))
@@ -142,6 +182,26 @@ impl<'a> Pass<'a> {
             Err(more) if more.is_syntax() => Ok(true),
             Err(error) => Err(self.explain(&error)),
         }
+    }
+
+    /// Reads the account that is listed under `name`.
+    fn listed<'de, A: MapAccess<'de>>(&mut self, name: &str, map: &mut A) -> Result<(), A::Error> {
+        let digits = hex_digits(name).unwrap_or(name);
+        let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
+        let address = match name.starts_with(HASHED_ADDRESS) {
+            true => Err(StateFault::NoPreimage),
+            false if is_short => {
+                read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(at(name))
+            }
+            false => read_address(name).map_err(at(name)),
+        };
+        let address = self.check::<_, A::Error>(address)?;
+        if is_short && self.keeps_accounts {
+            self.accounts.note_short_address(name);
+        }
+        map.next_value_seed(Account(self, Some(address)))?;
+        self.meter.next_entry();
+        Ok(())
     }
 
     /// Ends the parser if there is a fault.
@@ -244,8 +304,20 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
                     meter.apart(|| map.next_value_seed(Alloc(pass)))?;
                     Value::Bool(true)
                 }
-                (Kind::Genesis, "genesis", _) | (Kind::Dump, _, "result") => {
+                (Kind::Genesis, "genesis", _) => {
+                    let empty = pass.accounts.another();
+                    let top = mem::replace(pass.accounts, empty);
+                    let wrapped = map.next_value_seed(Object(pass, kind))?;
+                    pass.wrapped = Some(mem::replace(pass.accounts, top));
+                    Value::Object(wrapped)
+                }
+                (Kind::Dump, _, "result") => {
                     Value::Object(map.next_value_seed(Object(pass, kind))?)
+                }
+                (Kind::Dump, ..) if read_address(&name).is_ok() => {
+                    pass.listed(&name, &mut map)?;
+                    fields.insert("accounts".to_owned(), Value::Bool(true));
+                    continue;
                 }
                 (Kind::Genesis, lower, _) if FOREIGN_STATE.contains(&lower) => {
                     meter.apart(|| map.next_value::<IgnoredAny>())?;
@@ -293,21 +365,7 @@ impl<'de> Visitor<'de> for Alloc<'_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         self.0.meter.next_entry();
         while let Some(name) = map.next_key::<String>()? {
-            let digits = hex_digits(&name).unwrap_or(&name);
-            let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
-            let address = match name.starts_with(HASHED_ADDRESS) {
-                true => Err(StateFault::NoPreimage),
-                false if is_short => {
-                    read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(at(&name))
-                }
-                false => read_address(&name).map_err(at(&name)),
-            };
-            let address = self.0.check::<_, A::Error>(address)?;
-            if is_short && self.0.keeps_accounts {
-                self.0.accounts.note_short_address(&name);
-            }
-            map.next_value_seed(Account(self.0, Some(address)))?;
-            self.0.meter.next_entry();
+            self.0.listed(&name, &mut map)?;
         }
         Ok(())
     }

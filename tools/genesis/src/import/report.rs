@@ -8,7 +8,7 @@ use axolotl_ledger::Role;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{heights::OldHead, translate::Client};
+use super::{heights::OldHead, replay::Comparison, translate::Client};
 use crate::permissions::Members;
 
 /// Most entries with one reason: a dump may have it for each account.
@@ -59,13 +59,16 @@ pub(super) enum Reason {
     #[error("validators have no accounts to pay; name one with --fee-recipient")]
     NoRecipient,
     #[error(
-        "the rules of Prague apply from the start, and those of Osaka from `osakaTime` or --osaka-time"
+        "the rules of Prague apply from the start, and those of Osaka from `osakaTime` or --osaka-time; \
+         docs/migration.md lists the contracts that this can break"
     )]
     Forks,
     #[error("these are the accounts of block 0; pass the current ones with --state or --from-rpc")]
     GenesisState,
     #[error("the dump's accounts replace these")]
     Dumped,
+    #[error("the old client reads only the other `alloc`, so these accounts are left out")]
+    SecondAlloc,
     #[error("an account with storage but no code gets nonce 1, or it would count as empty")]
     StorageAlone,
     #[error("the hashes of old blocks are dropped")]
@@ -230,6 +233,12 @@ pub(super) struct Report {
     pub(super) mapped: Vec<Entry>,
     pub(super) differs: Vec<Entry>,
     pub(super) unsupported: Vec<Entry>,
+    /// Old transactions under the new rules, if the import replayed them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replay: Option<Comparison>,
+    /// The oldest transaction, if the import came across it.
+    #[serde(skip)]
+    pub(super) first_transaction: Option<B256>,
 }
 
 fn add(entries: &mut Vec<Entry>, field: &str, reason: Reason) {
@@ -375,6 +384,9 @@ impl fmt::Display for Report {
                 }
             }
         }
-        Ok(())
+        match &self.replay {
+            Some(comparison) => write!(f, "\n{comparison}"),
+            None => Ok(()),
+        }
     }
 }

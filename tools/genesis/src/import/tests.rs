@@ -529,6 +529,20 @@ pub(super) fn old() -> Old {
 }
 
 impl Old {
+    /// Reads the lines of `geth dump`.
+    pub(super) fn of_lines(text: &str) -> Self {
+        let mut lines = text.lines().map(|line| line.parse::<Value>().unwrap());
+        Self {
+            root: lines.next().unwrap()["root"]
+                .as_str()
+                .unwrap()
+                .parse()
+                .unwrap(),
+            state: StateDiff::default(),
+            accounts: lines.collect(),
+        }
+    }
+
     /// `geth dump`: the address follows the storage.
     pub(super) fn lines(&self) -> String {
         let line = |account: &Value| {
@@ -1004,4 +1018,60 @@ fn node_rules_vote_checkpoints_and_short_addresses_are_named() {
         error.downcast_ref(),
         Some(StateFault::AccountTwice(_))
     ));
+}
+
+#[test]
+fn only_the_alloc_that_the_old_client_reads_counts() {
+    let alloc = |address: Address| format!(r#""alloc":{{"{address}":{{"balance":"5"}}}}"#);
+    let (top, inner, same) = (alloc(A), alloc(B), alloc(B));
+    let params = r#""params":{"chainID":4242,"engine":{"ibft":{"type":"PoA"}}}"#;
+    let wrapped = format!(r#""genesis":{{"gasLimit":"0x500000",{inner}}}"#);
+    let geth = r#""config":{"chainId":4242},"gasLimit":"0x500000""#;
+    for (fields, accounts, ignored) in [
+        (format!("{top},{wrapped},{params}"), vec![B], "alloc"),
+        (format!("{wrapped},{params},{top}"), vec![B], "alloc"),
+        (format!("{wrapped},{params},{same}"), vec![B], "alloc"),
+        (
+            format!(r#""genesis":{{"gasLimit":"0x500000"}},{params},{top}"#),
+            vec![],
+            "alloc",
+        ),
+        (
+            format!(r#""genesis":{{{inner}}},{geth},{top}"#),
+            vec![A],
+            "genesis.alloc",
+        ),
+    ] {
+        let new = import(&format!("{{{fields}}}"), None, &[]).unwrap();
+        let names = new.template["alloc"].as_object().unwrap().keys();
+        assert_eq!(
+            Vec::from_iter(names.map(|name| name.parse::<Address>().unwrap())),
+            accounts,
+            "{fields}"
+        );
+        assert_eq!(
+            reason(&new.report.unsupported, ignored),
+            Some(Reason::SecondAlloc),
+            "{fields}"
+        );
+    }
+}
+
+#[test]
+fn foundrys_dump_is_read() {
+    let old = old();
+    let accounts = old.anvil()["accounts"].take();
+    assert_eq!(
+        import_dump(accounts.to_string()).unwrap().report.state.root,
+        old.root
+    );
+    // Together, the names exceed what one entry may have.
+    let many = (0..40_000).map(|number| {
+        (
+            Address::from_word(U256::from(number).into()).to_string(),
+            json!({ "balance": "0x1" }),
+        )
+    });
+    let new = import_dump(Value::Object(many.collect()).to_string()).unwrap();
+    assert_eq!(new.report.state.accounts, 40_000);
 }

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// 1 January 2023. Depending on its release, Besu reads a lower value after a fork by time as a height or a time, or refuses it.
-const EARLIEST_TIMESTAMP: u64 = 1_672_531_200;
+pub(super) const EARLIEST_TIMESTAMP: u64 = 1_672_531_200;
 /// Besu's lists. GoQuorum has a single one, always by height.
 const BESU_LISTS: [&str; 3] = [
     ".config.transitions.clique.",

@@ -106,7 +106,7 @@ pub(super) enum Client {
 }
 
 impl Client {
-    fn of(fields: &Fields) -> Self {
+    pub(super) fn of(fields: &Fields) -> Self {
         let has = |names: &[&str]| {
             names
                 .iter()
@@ -200,6 +200,9 @@ impl Translation {
                 AllowLists::default()
             }
         };
+        if let Some(gas) = options.ancestry.as_ref().and_then(|old| old.gas_limit) {
+            translator.last_gas_limit(gas);
+        }
         // Other clients decide this by a flag of the node, so no genesis shows whether applications rely on it.
         translator.report.translated(
             "transactions without a chain ID",
@@ -262,8 +265,12 @@ impl Translator {
         format::check(&self.fields, has_dump)?;
         let client = Client::of(&self.fields);
         self.report.client = Some(client);
-        for alloc in self.fields.take_below(".alloc").iter().filter(|_| has_dump) {
-            self.report.unsupported(&alloc.path, Reason::Dumped);
+        for alloc in self.fields.take_below(".alloc") {
+            if alloc.value == false {
+                self.report.unsupported(&alloc.path, Reason::SecondAlloc);
+            } else if has_dump {
+                self.report.unsupported(&alloc.path, Reason::Dumped);
+            }
         }
         if let Some(root) = self.take(&["initialtrieroot"]) {
             if !has_dump && !root.amount()?.is_zero() {
@@ -386,20 +393,30 @@ impl Translator {
         let Some(field) = self.take(&names) else {
             return Ok(());
         };
-        let limits = BlockLimits {
-            gas_limit: field.number()?,
-            max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
-            max_log_bytes: Some(DEFAULT_MAX_LOG_BYTES),
-        };
-        let (gas, why) = match limits.check() {
-            Ok(_) if field.key == ".gaslimit" && client != Client::PolygonEdge => {
-                (limits.gas_limit, Some(Reason::FirstGasLimit))
+        let gas = field.number()?;
+        let (gas, why) = match is_storable(gas) {
+            true if field.key == ".gaslimit" && client != Client::PolygonEdge => {
+                (gas, Some(Reason::FirstGasLimit))
             }
-            Ok(_) => (limits.gas_limit, None),
-            Err(_) => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
+            true => (gas, None),
+            false => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
         };
         self.set(&field, "gasLimit", gas.to_string().into(), why);
         Ok(())
+    }
+
+    /// Takes the gas limit of the old head, which outranks that of the genesis.
+    fn last_gas_limit(&mut self, old: u64) {
+        let (gas, why) = match is_storable(old) {
+            true => (old, None),
+            false => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
+        };
+        let (field, gas) = ("gasLimit", Value::from(gas.to_string()));
+        self.report.supersede(field);
+        let source = "gas limit of the last old block";
+        self.report
+            .translated(source, Some(old.into()), field, gas.clone(), why);
+        parameters::set(&mut self.settings, field, gas);
     }
 
     fn base_fee(&mut self) -> Result<(), SettingFault> {
@@ -656,6 +673,16 @@ impl Translator {
         }
         Ok(())
     }
+}
+
+/// Returns whether blocks with this gas limit could be stored.
+fn is_storable(gas_limit: u64) -> bool {
+    let limits = BlockLimits {
+        gas_limit,
+        max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
+        max_log_bytes: Some(DEFAULT_MAX_LOG_BYTES),
+    };
+    limits.check().is_ok()
 }
 
 /// Reads a block period. Polygon Edge writes nanoseconds, or a duration as Go prints it.

@@ -20,7 +20,13 @@ use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::import::{Input, accounts::Accounts, in_file, old_node::OldNode, own, reader};
+use crate::import::{
+    Input,
+    accounts::{Accounts, Entry},
+    in_file,
+    old_node::OldNode,
+    own, reader,
+};
 
 /// Two ring buffers (EIP-4788).
 const BEACON_ROOT_SLOTS: u64 = 2 * 8191;
@@ -119,7 +125,13 @@ impl Keys {
         let mut accounts = Accounts::new(scratch);
         let document = reader::genesis(genesis.text(progress), &mut accounts, false);
         let document = document.map_err(|error| in_file(error, Some(&genesis.name)))?;
-        accounts.for_each_key(|address, slot| self.add(Key { address, slot }))?;
+        accounts.for_each(|entry| {
+            let (address, slot) = match entry {
+                Entry::Account(account) => (account.address, None),
+                Entry::Slot(address, slot, _) => (address, Some(slot)),
+            };
+            Ok(self.add(Key { address, slot })?)
+        })?;
         if own::is_own(&document) {
             self.add_administrators(node)?;
         }

@@ -1,4 +1,4 @@
-mod support;
+pub(in crate::import) mod support;
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use alloy_primitives::{U64, U256};
 use axolotl_client::output::Usage;
 use serde_json::{Value, json};
 
-use self::support::{HEAD, Kind, Known, Site, TIME, hash};
+use self::support::{GAS_LIMIT, HEAD, Kind, Known, Site, TIME, hash};
 use super::*;
 use crate::import::{fields::SettingFault, heights::HeightFault, tests::old};
 
@@ -25,6 +25,13 @@ fn assert_continues(site: &Site, mut template: Value, head: u64, hashes: usize) 
     assert_eq!(template["number"], json!(U64::from(head + 1)));
     assert_eq!(template["parentHash"], json!(hash(head)));
     assert_eq!(template["timestamp"], json!(U64::from(TIME)));
+    // The first line of a dump does not name the gas limit.
+    let gas = if hashes == 1 {
+        GAS_LIMIT
+    } else {
+        2 * GAS_LIMIT
+    };
+    assert_eq!(template["gasLimit"], gas.to_string());
     let history = template["alloc"]
         .as_object_mut()
         .unwrap()
@@ -106,10 +113,71 @@ fn each_step_resumes_at_the_same_block() {
 fn an_overloaded_node_is_asked_again() {
     let site = Site::start(Kind::Geth, Known::All);
     for status in [429, 502, 503, 504] {
-        site.node().statuses = vec![status];
+        site.node().statuses = vec![status; 2];
         let template = site.download(&[]).unwrap();
         assert_eq!(site.node().count(REPLAY), 0, "{status}");
         assert_continues(&site, template, HEAD, 256);
+    }
+}
+
+#[test]
+fn pages_shrink_to_what_the_node_can_serve() {
+    let site = Site::start(Kind::GoQuorum, Known::All);
+    // The largest contracts have 40 slots, and the head's transaction created those of one.
+    site.node().max_slots = 7;
+    site.node().head = 380;
+    let template = site.download(&[]).unwrap();
+    assert_eq!(site.node().count("eth_getBalance"), 0, "read by pages");
+    assert_continues(&site, template, 380, 256);
+
+    // Without `debug_storageRangeAt`, pages of accounts shrink, and then another method takes over.
+    site.node().head = HEAD;
+    site.node().fails = Some(("debug_storageRangeAt", 0));
+    for (max_slots, by_pages) in [(40, true), (39, false)] {
+        site.node().max_slots = max_slots;
+        let template = site.download(&[]).unwrap();
+        assert_eq!(site.node().count("eth_getBalance") == 0, by_pages);
+        assert_continues(&site, template, HEAD, 256);
+    }
+}
+
+#[test]
+fn batches_shrink_to_the_limit_of_the_node() {
+    let site = Site::start(Kind::Besu, Known::Nothing);
+    site.node().max_batch = 10;
+    assert_continues(&site, site.download(&[]).unwrap(), HEAD, 256);
+}
+
+#[test]
+fn the_traces_of_a_rehearsal_are_kept_even_if_its_head_is_replaced() {
+    for (replaced_from, traced) in [(u64::MAX, 1), (395, 7)] {
+        let site = Site::start(Kind::Besu, Known::Nothing);
+        let from = ["--from-rpc", &site.url];
+        site.run("rehearsal.json", &[&from[..], &["--chain-id=5"]].concat())
+            .unwrap();
+        site.node().head = 410;
+        site.node().busy.push(405);
+        site.node().replaced_from = replaced_from;
+        let (_, report, _) = site.run("chain.json", &from).unwrap();
+        assert_eq!(report.old_head.unwrap().number, 410);
+        assert_eq!(site.node().count(REPLAY), traced);
+        assert_eq!(site.node().count("debug_accountRange"), 0);
+        assert!(site.has_only_the_genesis());
+    }
+}
+
+#[test]
+fn a_pruned_transaction_index_gets_a_warning() {
+    let site = Site::start(Kind::GoQuorum, Known::All);
+    for (oldest_indexed, warns) in [(0, false), (300, true)] {
+        site.node().oldest_indexed = oldest_indexed;
+        let (.., warnings) = site.run("chain.json", &["--from-rpc", &site.url]).unwrap();
+        assert_eq!(site.node().count("eth_getTransactionReceipt"), 1);
+        assert_eq!(
+            warnings.concat().contains("--txlookuplimit 0"),
+            warns,
+            "{warnings:?}"
+        );
     }
 }
 
@@ -178,11 +246,7 @@ fn an_incomplete_state_names_its_cause_and_leaves_nothing() {
     assert!(site.has_only_the_genesis());
 
     site.node().is_archive = false;
-    let error = site.download(&[]).unwrap_err().to_string();
-    assert!(
-        error.contains("traced 0 of 1") && error.contains("archive node"),
-        "{error}"
-    );
+    assert_refused!(site.download(&[]), Untraceable { .. });
     assert_refused!(site.download(&["--at-block=401"]), HeadFault::Missing(401));
     site.genesis["config"]["chainId"] = json!(1);
     assert_refused!(

@@ -9,6 +9,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::{Context, bail, ensure};
+use axolotl_storage::files::FileError;
 use indicatif::ProgressBar;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use super::{
 use crate::import::{
     begin,
     heights::OldBlock,
-    old_node::{OldNode, is_unsupported},
+    old_node::{OldNode, is_outage, is_unsupported},
     reader::quoted,
 };
 
@@ -57,6 +58,16 @@ const SCRIPT: &str = r#"{
     return { post: this.post };
   }
 }"#;
+
+const TRACERS: [Tracer; 3] = [Tracer::StateDiff, Tracer::Prestate, Tracer::Script];
+
+/// No tracer works; a line for each.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the node cannot trace its blocks:\n{0}\nTraces need an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
+     STATE_HISTORY=all (docs/migration.md)."
+)]
+pub(super) struct Untraceable(String);
 
 #[derive(Clone, Copy)]
 enum Tracer {
@@ -113,10 +124,7 @@ impl Tracer {
             .clone()
             .map(|block| json!([U64::from(block.number()), self.options()]));
         let (method, mut keys) = (self.method(), BTreeSet::new());
-        for (traces, block) in node
-            .batch::<Vec<Trace>>(method, params.collect())
-            .zip(blocks)
-        {
+        for (traces, block) in node.batch::<Vec<Trace>>(method, params).zip(blocks) {
             let number = block.number();
             let traces = traces.with_context(|| format!("block {number}"))?;
             // Besu returns an empty list, and no error, if it lacks the parent state.
@@ -153,7 +161,7 @@ pub(super) fn collect(
     let mut journal = Journal::<u64>::open(path)?;
     let (first, last) = (*journal.cursor().unwrap_or(heights.start()), *heights.end());
     begin(progress, "tracing blocks", (last + 1).saturating_sub(first));
-    let mut tracers = [Tracer::StateDiff, Tracer::Prestate, Tracer::Script];
+    let mut tracers = TRACERS;
     let (mut batch, mut weight) = (Vec::new(), 0);
     for block in node.blocks(first..=last) {
         let block = block.context("tracing needs all blocks")?;
@@ -202,16 +210,27 @@ fn trace(
     for _ in 0..tracers.len() {
         match tracers[0].keys(node, blocks) {
             Ok(keys) => return Ok(keys),
+            Err(error) if is_outage(&error) => return Err(error),
             Err(error) => failures.push(format!("  {error:#}")),
         }
         tracers.rotate_left(1);
     }
     failures.dedup();
-    bail!(
-        "the node cannot trace its blocks:\n{}\nUse an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
-         STATE_HISTORY=all (docs/migration.md).",
-        failures.join("\n")
-    )
+    Err(Untraceable(failures.join("\n")).into())
+}
+
+/// Returns the keys that the transactions of one block wrote.
+pub(super) fn of_block(node: &OldNode, block: OldBlock) -> anyhow::Result<BTreeSet<Key>> {
+    trace(node, &mut { TRACERS }, &[block])
+}
+
+/// Makes the journal at `path` resume at `height` at the latest. Keys of replaced blocks stay, and cost only a read.
+pub(super) fn rewind(path: &Path, height: u64) -> Result<(), FileError> {
+    let mut journal = Journal::<u64>::open(path)?;
+    match journal.cursor() {
+        Some(next) if *next > height => journal.commit(height),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the accounts that may have earned the fees of these blocks under Clique, where `miner` is zero or a vote.
@@ -223,7 +242,7 @@ fn clique_signers(node: &OldNode, blocks: &[OldBlock]) -> anyhow::Result<Vec<Add
         .filter(|block| !block.transactions.is_empty())
         .map(|block| json!([U64::from(block.number() - 1)]));
     let mut all = Vec::new();
-    for signers in node.batch::<Vec<Address>>("clique_getSigners", params.collect()) {
+    for signers in node.batch::<Vec<Address>>("clique_getSigners", params) {
         match signers {
             Err(error) if is_unsupported(&error) => break,
             signers => all.extend(signers?),
@@ -236,11 +255,7 @@ fn clique_signers(node: &OldNode, blocks: &[OldBlock]) -> anyhow::Result<Vec<Add
 fn payees(node: &OldNode, block: OldBlock) -> anyhow::Result<Vec<Address>> {
     let mut payees = Vec::from_iter(block.miner);
     for index in 0..block.uncles.len() {
-        let uncle: OldBlock = node.get(
-            "eth_getUncleByBlockHashAndIndex",
-            &json!([block.hash, U64::from(index)]),
-        )?;
-        payees.extend(uncle.miner);
+        payees.extend(node.uncle(block.hash, index)?.miner);
     }
     payees.extend(
         block

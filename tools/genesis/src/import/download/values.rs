@@ -21,7 +21,7 @@ use crate::import::{
     old_node::{OldNode, is_unsupported},
 };
 
-/// Keys in one batch. With 24 KiB of code each, the response stays below geth's limit of 25 MB.
+/// Keys whose values are in memory at a time.
 const BATCH_KEYS: usize = 256;
 
 /// How far the dump is written. A line may span many batches.
@@ -96,7 +96,7 @@ pub(super) fn download(
         let params = batch
             .iter()
             .filter_map(|key| Some(json!([key.address, key.slot?, head])));
-        let mut values = node.batch::<U256>("eth_getStorageAt", params.collect());
+        let mut values = node.batch::<U256>("eth_getStorageAt", Vec::from_iter(params));
         for key in batch {
             let Some(slot) = key.slot else {
                 cursor.begin_account(&mut journal, &accounts[&key.address])?;
@@ -137,12 +137,7 @@ fn accounts(
     head: U64,
     addresses: &[Address],
 ) -> anyhow::Result<BTreeMap<Address, OldAccount>> {
-    let params = || {
-        addresses
-            .iter()
-            .map(|address| json!([address, head]))
-            .collect()
-    };
+    let params = || addresses.iter().map(|address| json!([address, head]));
     let fields = node
         .batch::<U64>("eth_getTransactionCount", params())
         .zip(node.batch::<U256>("eth_getBalance", params()))
@@ -167,7 +162,7 @@ fn accounts(
             .iter_mut()
             .filter(|account| is_empty(account) || !account.code.is_empty()),
     );
-    let params = proven
+    let params: Vec<_> = proven
         .iter()
         .map(|account| json!([account.address, [], head]))
         .collect();

@@ -4,12 +4,19 @@
 //! Each other account `n` is written by the one transaction of block `10 n`.
 
 use std::{
+    collections::BTreeMap,
     fs,
     sync::{Arc, Mutex, MutexGuard},
 };
 
 use alloy_primitives::{Address, B256, U64, U256, keccak256};
-use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use axum::{
+    Json, Router,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::post,
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Parser;
 use serde::Deserialize;
@@ -18,17 +25,19 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, runtime::Runtime};
 
 use crate::import::{
-    run,
+    import,
+    report::Report,
     tests::{Line, Old, old},
 };
 
-pub(super) const HEAD: u64 = 400;
-pub(super) const TIME: u64 = 1_700_000_000;
+pub(in crate::import) const HEAD: u64 = 400;
+pub(in crate::import) const TIME: u64 = 1_700_000_000;
 const UNTRACED: [u64; 6] = [0, 1, 3, 6, 9, 12];
+pub(in crate::import) const GAS_LIMIT: u64 = 0x100_0000;
 const PAGE_ACCOUNTS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Kind {
+pub(in crate::import) enum Kind {
     Geth,
     GoQuorum,
     Besu,
@@ -36,56 +45,82 @@ pub(super) enum Kind {
 
 /// Which preimages the node has.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Known {
+pub(in crate::import) enum Known {
     All,
     Addresses,
     Nothing,
 }
 
-pub(super) struct Node {
+pub(in crate::import) struct Node {
     kind: Kind,
     known: Known,
-    pub(super) old: Old,
-    pub(super) head: u64,
-    pub(super) time: u64,
+    pub(in crate::import) old: Old,
+    pub(in crate::import) head: u64,
+    pub(in crate::import) time: u64,
     /// Blocks with a transaction.
-    pub(super) busy: Vec<u64>,
-    pub(super) is_archive: bool,
-    pub(super) takes_batches: bool,
+    pub(in crate::import) busy: Vec<u64>,
+    pub(in crate::import) is_archive: bool,
+    pub(in crate::import) takes_batches: bool,
     /// A method that fails after so many calls.
-    pub(super) fails: Option<(&'static str, usize)>,
-    /// Whether a block with a transaction arrives with the next `debug_accountRange`.
-    pub(super) grows: bool,
+    pub(in crate::import) fails: Option<(&'static str, usize)>,
+    /// Whether a block with a transaction arrives with the next `eth_getCode`.
+    pub(in crate::import) grows: bool,
     /// Whether `miner` is zero, and account 3 is a signer until block 20 votes it out.
-    pub(super) is_clique: bool,
+    pub(in crate::import) is_clique: bool,
     /// The lowest block whose balances and pages are served.
-    pub(super) oldest_state: u64,
+    pub(in crate::import) oldest_state: u64,
     /// HTTP errors for the next calls of `debug_accountRange`.
-    pub(super) statuses: Vec<u16>,
-    pub(super) calls: Vec<String>,
+    pub(in crate::import) statuses: Vec<u16>,
+    /// Blocks with their transactions, in place of the made-up ones. Such a node has only the default APIs.
+    pub(in crate::import) recorded: Vec<Value>,
+    /// Heights of the blocks that were read with their transactions.
+    pub(in crate::import) read_in_full: Vec<u64>,
+    /// The head, and its state, once a block was read with its transactions.
+    pub(in crate::import) moves_to: Option<(u64, Old)>,
+    /// Most slots that the node returns without a timeout.
+    pub(in crate::import) max_slots: usize,
+    /// Most calls of a batch; Besu refuses more with the code of a rate limit.
+    pub(in crate::import) max_batch: usize,
+    /// The lowest block whose transactions are found by their hash.
+    pub(in crate::import) oldest_indexed: u64,
+    /// Blocks that a reorganization has replaced, from this height on.
+    pub(in crate::import) replaced_from: u64,
+    pub(in crate::import) calls: Vec<String>,
 }
 
-pub(super) fn hash(number: u64) -> B256 {
+pub(in crate::import) fn hash(number: u64) -> B256 {
     keccak256(number.to_be_bytes())
 }
 
 impl Node {
-    pub(super) fn count(&self, method: &str) -> usize {
+    pub(in crate::import) fn count(&self, method: &str) -> usize {
         self.calls.iter().filter(|called| *called == method).count()
     }
 
-    pub(super) fn block(&self, number: u64) -> Value {
+    pub(in crate::import) fn block(&self, number: u64) -> Value {
+        if let Some(block) = self.recorded.get(number as usize) {
+            return block.clone();
+        }
+        let hash = |number: u64| match number >= self.replaced_from && number <= self.head {
+            true => !hash(number),
+            false => hash(number),
+        };
         let miner = Address::with_last_byte(if self.is_clique { 0 } else { 3 });
-        let one_if = |has: bool| Vec::from_iter(has.then_some(B256::ZERO));
+        let one_if = |has: bool| Vec::from_iter(has.then_some(B256::from(U256::from(number))));
         json!({
             "number": U64::from(number), "hash": hash(number), "parentHash": hash(number.wrapping_sub(1)),
             "stateRoot": self.old.root, "timestamp": U64::from(self.time), "miner": miner,
+            "gasLimit": U64::from(if number == 0 { GAS_LIMIT } else { 2 * GAS_LIMIT }),
             "transactions": one_if(self.busy.contains(&number)), "uncles": one_if(number == 5),
             "withdrawals": [{ "address": Address::with_last_byte(6) }],
         })
     }
 
-    fn page(&self, start: &str) -> Option<Value> {
+    fn page(&self, params: &Value) -> Option<Value> {
+        let (start, count) = (
+            params[1].as_str()?,
+            PAGE_ACCOUNTS.min(params[2].as_u64()? as usize),
+        );
         let start = match self.kind {
             Kind::Geth => start.parse().ok()?,
             Kind::GoQuorum => B256::from_slice(&STANDARD.decode(start).ok()?),
@@ -95,17 +130,15 @@ impl Node {
         let mut rest = self.old.accounts.clone();
         rest.retain(|account| key(account) >= start);
         rest.sort_by_key(key);
-        let next = rest
-            .get(PAGE_ACCOUNTS)
-            .map(|account| STANDARD.encode(key(account)));
-        let accounts = rest.into_iter().take(PAGE_ACCOUNTS).map(|mut account| {
+        let next = rest.get(count).map(|account| STANDARD.encode(key(account)));
+        let accounts = rest.into_iter().take(count).map(|mut account| {
             let address = account["address"].take();
             let name = match (self.known, self.kind) {
                 (Known::Nothing, Kind::Geth) => format!("pre({})", key(&account)),
                 (Known::Nothing, _) => Address::ZERO.to_string(),
                 _ => address.as_str().unwrap().to_owned(),
             };
-            if self.known != Known::All {
+            if self.known != Known::All || params[4] == true {
                 account["storage"].take();
             }
             (name, account)
@@ -113,6 +146,42 @@ impl Node {
         Some(
             json!({ "root": hex::encode(self.old.root), "accounts": Map::from_iter(accounts), "next": next }),
         )
+    }
+
+    /// Returns storage as it was before the head, whose transaction creates the slots of its account.
+    fn range(&self, params: &Value) -> Option<Value> {
+        assert_eq!(params[1], 0);
+        let account = self
+            .old
+            .accounts
+            .iter()
+            .find(|account| account["address"] == params[2])?;
+        let head = self.head_of(&params[0]);
+        let is_new =
+            self.busy.contains(&head) && self.written(head).get(params[2].as_str()?).is_some();
+        let storage = match is_new {
+            true => json!({ B256::repeat_byte(7).to_string(): "01" }),
+            false => account["storage"].clone(),
+        };
+        let slots = storage.as_object()?.iter().map(|(slot, value)| {
+            let entry = json!({
+                "key": (self.known == Known::All).then_some(slot),
+                "value": format!("0x{:0>64}", value.as_str().unwrap()),
+            });
+            (keccak256(slot.parse::<B256>().unwrap()), entry)
+        });
+        let mut rest = BTreeMap::from_iter(slots)
+            .split_off(&B256::deserialize(&params[3]).unwrap())
+            .into_iter();
+        let page = BTreeMap::from_iter(rest.by_ref().take(params[4].as_u64()? as usize));
+        Some(json!({ "storage": page, "nextKey": rest.next().map(|(key, _)| key) }))
+    }
+
+    fn head_of(&self, hash: &Value) -> u64 {
+        let found = (0..=self.head)
+            .rev()
+            .find(|number| self.block(*number)["hash"] == *hash);
+        found.unwrap()
     }
 
     fn written(&self, block: u64) -> Value {
@@ -136,8 +205,16 @@ impl Node {
         Some(match (method, self.kind) {
             ("eth_chainId", _) => json!(U64::from(4242)),
             ("eth_blockNumber", _) => json!(U64::from(self.head)),
+            _ if !self.recorded.is_empty() && !method.starts_with("eth_") => return None,
+            ("eth_getBlockByNumber", _) if number() > self.head => Value::Null,
             ("eth_getBlockByNumber", _) => {
-                json!((number() <= self.head).then(|| self.block(number())))
+                let mut block = self.block(number());
+                for transaction in block["transactions"].as_array_mut()? {
+                    if params[1] == false && transaction.is_object() {
+                        *transaction = transaction["hash"].take();
+                    }
+                }
+                block
             }
             ("eth_getUncleByBlockHashAndIndex", _) => {
                 let mut uncle = self.block(4);
@@ -149,7 +226,21 @@ impl Node {
             }
             ("debug_accountRange", _) if is_pruned(&params[0]) => return None,
             ("eth_getBalance", _) if is_pruned(&params[1]) => return None,
-            ("debug_accountRange", _) => self.page(params[1].as_str()?)?,
+            ("debug_accountRange", _) => self.page(params)?,
+            ("debug_storageRangeAt", Kind::Geth | Kind::GoQuorum) => self.range(params)?,
+            ("eth_getTransactionReceipt", _) => {
+                let hash = B256::deserialize(&params[0]).unwrap();
+                let has = |number: &u64| {
+                    self.block(*number)["transactions"]
+                        .to_string()
+                        .contains(&hash.to_string())
+                };
+                json!(
+                    (self.oldest_indexed..=self.head)
+                        .find(has)
+                        .map(|_| json!({ "status": "0x1" }))
+                )
+            }
             ("trace_replayBlockTransactions", Kind::Besu) if !self.is_archive => json!([]),
             ("trace_replayBlockTransactions", Kind::Besu) => {
                 json!([{ "stateDiff": self.written(number()) }])
@@ -196,13 +287,23 @@ impl Node {
 
     fn answer(&mut self, call: &Value) -> Value {
         if let Some(calls) = call.as_array().filter(|_| self.takes_batches) {
+            if calls.len() > self.max_batch {
+                return json!({ "jsonrpc": "2.0", "id": null, "error": { "code": -32005, "message": "batch too long" } });
+            }
             return calls.iter().map(|call| self.answer(call)).collect();
         }
         let method = call["method"].as_str().unwrap_or_default();
         self.calls.push(method.to_owned());
-        if self.grows && method == "debug_accountRange" {
+        if self.grows && method == "eth_getCode" {
             (self.grows, self.head) = (false, self.head + 1);
             self.busy.push(self.head);
+        }
+        if method == "eth_getBlockByNumber" && call["params"][1] == true {
+            self.read_in_full
+                .push(U64::deserialize(&call["params"][0]).unwrap().to());
+            if let Some((head, old)) = self.moves_to.take() {
+                (self.head, self.oldest_state, self.old) = (head, head, old);
+            }
         }
         let fails = self
             .fails
@@ -216,30 +317,39 @@ impl Node {
     }
 }
 
-async fn serve(
-    State(node): State<Arc<Mutex<Node>>>,
-    Json(call): Json<Value>,
-) -> Result<Json<Value>, StatusCode> {
+async fn serve(State(node): State<Arc<Mutex<Node>>>, Json(call): Json<Value>) -> Response {
     let mut node = node.lock().unwrap();
     if call["method"] == "debug_accountRange"
         && let Some(status) = node.statuses.pop()
     {
-        return Err(StatusCode::from_u16(status).unwrap());
+        // As hosted nodes answer.
+        let error = json!({ "id": call["id"], "error": { "code": -32000, "message": "not now" } });
+        return (StatusCode::from_u16(status).unwrap(), Json(error)).into_response();
     }
-    Ok(Json(node.answer(&call)))
+    let answer = node.answer(&call);
+    let slots = |of: &Value| of["storage"].as_object().map_or(0, Map::len);
+    let accounts = answer["result"]["accounts"]
+        .as_object()
+        .into_iter()
+        .flat_map(Map::values);
+    if slots(&answer["result"]) + accounts.map(slots).sum::<usize>() > node.max_slots {
+        let error = json!({ "code": -32002, "message": "request timed out" });
+        return Json(json!({ "id": call["id"], "error": error })).into_response();
+    }
+    Json(answer).into_response()
 }
 
 /// A running node, and a directory with its genesis.
-pub(super) struct Site {
+pub(in crate::import) struct Site {
     node: Arc<Mutex<Node>>,
-    pub(super) url: String,
-    pub(super) genesis: Value,
+    pub(in crate::import) url: String,
+    pub(in crate::import) genesis: Value,
     directory: TempDir,
     _server: Runtime,
 }
 
 impl Site {
-    pub(super) fn start(kind: Kind, known: Known) -> Self {
+    pub(in crate::import) fn start(kind: Kind, known: Known) -> Self {
         let old = old();
         let alloc = old.accounts[..2].iter().map(|account| {
             (
@@ -269,13 +379,20 @@ impl Site {
             is_clique: false,
             oldest_state: 0,
             statuses: Vec::new(),
+            recorded: Vec::new(),
+            read_in_full: Vec::new(),
+            moves_to: None,
+            max_slots: usize::MAX,
+            max_batch: usize::MAX,
+            oldest_indexed: 0,
+            replaced_from: u64::MAX,
             calls: Vec::new(),
         }));
         let server = Runtime::new().unwrap();
         let listener = server.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        let url = format!("http://{}/old/", listener.local_addr().unwrap());
         let routes = Router::new()
-            .route("/", post(serve))
+            .route("/old/", post(serve))
             .with_state(Arc::clone(&node));
         server.spawn(async { axum::serve(listener, routes).await });
         Self {
@@ -287,39 +404,48 @@ impl Site {
         }
     }
 
-    pub(super) fn node(&self) -> MutexGuard<'_, Node> {
+    pub(in crate::import) fn node(&self) -> MutexGuard<'_, Node> {
         self.node.lock().unwrap()
     }
 
-    pub(super) fn path(&self, name: &str) -> String {
+    pub(in crate::import) fn path(&self, name: &str) -> String {
         self.directory.path().join(name).display().to_string()
     }
 
-    pub(super) fn save(&self, name: &str, text: &str) -> String {
+    pub(in crate::import) fn save(&self, name: &str, text: &str) -> String {
         fs::write(self.path(name), text).unwrap();
         self.path(name)
     }
 
-    pub(super) fn has_only_the_genesis(&self) -> bool {
+    pub(in crate::import) fn has_only_the_genesis(&self) -> bool {
         fs::read_dir(self.directory.path()).unwrap().count() == 1
     }
 
-    /// Runs the command, and takes the template away.
-    pub(super) fn import(&self, flags: &[&str]) -> anyhow::Result<Value> {
+    /// Runs the command for the template `out`, and takes that away.
+    pub(in crate::import) fn run(
+        &self,
+        out: &str,
+        flags: &[&str],
+    ) -> anyhow::Result<(Value, Report, Vec<String>)> {
         self.node().calls.clear();
+        self.node().read_in_full.clear();
         let (genesis, out) = (
             self.save("genesis.json", &self.genesis.to_string()),
-            self.path("chain.json"),
+            self.path(out),
         );
         let line = [&["import", &genesis, "--out", &out], flags].concat();
-        run(&Line::try_parse_from(line)?.args)
+        let (report, warnings) = import(&Line::try_parse_from(line)?.args)
             .inspect_err(|_| assert!(!fs::exists(&out).unwrap()))?;
         let template = fs::read_to_string(&out)?.parse()?;
         fs::remove_file(out)?;
-        Ok(template)
+        Ok((template, report, warnings))
     }
 
-    pub(super) fn download(&self, flags: &[&str]) -> anyhow::Result<Value> {
+    pub(in crate::import) fn import(&self, flags: &[&str]) -> anyhow::Result<Value> {
+        Ok(self.run("chain.json", flags)?.0)
+    }
+
+    pub(in crate::import) fn download(&self, flags: &[&str]) -> anyhow::Result<Value> {
         self.import(&[&["--from-rpc", &self.url], flags].concat())
     }
 }

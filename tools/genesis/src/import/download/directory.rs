@@ -1,0 +1,205 @@
+//! The directory `TEMPLATE.download`, in which work outlasts an interruption or a rehearsal.
+//!
+//! Values belong to one block. Keys stay valid for every later block of the chain, so they are what a rehearsal keeps.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use alloy_primitives::B256;
+use anyhow::Context;
+use axolotl_storage::files::{At, FileError, remove_if_there};
+use serde::{Deserialize, Serialize};
+
+use super::{Method, journal, traces};
+use crate::import::{
+    heights::{Ancestry, OldHead},
+    old_node::OldNode,
+};
+
+const EXTENSION: &str = "download";
+const BOOKMARK: &str = "head.json";
+/// A copy of the genesis, which is read several times and may come from a pipe.
+pub(super) const GENESIS: &str = "old-genesis.json";
+pub(super) const TEMPLATE: &str = "template.partial";
+pub(super) const PAGES: &str = "pages.journal";
+pub(super) const VALUES: &str = "values.journal";
+/// The keys from traces.
+pub(super) const KEYS: &str = "keys.journal";
+/// The state of the replay, which itself notices another chain.
+pub(super) const REPLAY: &str = "replay.redb";
+
+/// What the files belong to.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Bookmark {
+    #[serde(flatten)]
+    head: OldHead,
+    /// Height and hash of an ancestor, which identifies the chain after the head was replaced.
+    settled: Option<(u64, B256)>,
+    /// What gave the last rehearsal its state.
+    rehearsed: Option<Method>,
+    /// Whether the download of this head has ended.
+    #[serde(default)]
+    is_done: bool,
+}
+
+impl Bookmark {
+    fn has_settled_block(&self, node: &OldNode) -> anyhow::Result<bool> {
+        self.settled
+            .map_or(Ok(false), |(number, hash)| node.has(number, hash))
+    }
+}
+
+/// The directory of a download, locked against other imports.
+pub(super) struct Directory {
+    path: PathBuf,
+    /// `None` unless the files belong to the node's chain.
+    bookmark: Option<Bookmark>,
+    _lock: File,
+}
+
+impl Directory {
+    /// Opens the directory for the template `out`. If there is none, it takes over that of a rehearsal beside it.
+    pub(super) fn open(node: &OldNode, out: &Path) -> anyhow::Result<Self> {
+        let path = out.with_added_extension(EXTENSION);
+        if !path.is_dir() {
+            match newest_rehearsal(node, &out.with_file_name("."))? {
+                Some((rehearsal, _lock)) => {
+                    fs::rename(&rehearsal, &path).at("rename", &rehearsal)?;
+                }
+                // Besu's genesis files often have private keys.
+                None => DirBuilder::new()
+                    .mode(0o700)
+                    .create(&path)
+                    .at("create", &path)?,
+            }
+        }
+        let mut directory = Self {
+            _lock: lock(&path)?,
+            bookmark: journal::load(&path.join(BOOKMARK))?,
+            path,
+        };
+        directory.drop_foreign_work(node)?;
+        Ok(directory)
+    }
+
+    /// Discards what belongs to blocks that the node does not have.
+    fn drop_foreign_work(&mut self, node: &OldNode) -> anyhow::Result<()> {
+        match &mut self.bookmark {
+            Some(old) if node.has(old.head.number, old.head.hash)? => {}
+            Some(old) if old.has_settled_block(node)? => {
+                old.is_done = true;
+                let settled = old.settled.map_or(0, |(number, _)| number);
+                traces::rewind(&self.file(KEYS), settled + 1)?;
+            }
+            _ => {
+                self.bookmark = None;
+                self.discard(&[KEYS])?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    /// Returns the block whose download was interrupted.
+    pub(super) fn interrupted(&self) -> Option<OldHead> {
+        let bookmark = self.bookmark.filter(|bookmark| !bookmark.is_done);
+        bookmark.map(|bookmark| bookmark.head)
+    }
+
+    pub(super) fn rehearsed(&self) -> Option<Method> {
+        self.bookmark?.rehearsed
+    }
+
+    pub(super) fn has_progress(&self, journal: &str) -> bool {
+        journal::has_checkpoint(&self.file(journal))
+    }
+
+    /// Turns to the state of this block, and discards the values of any other.
+    pub(super) fn turn_to(&mut self, ancestry: &Ancestry) -> Result<(), FileError> {
+        if self.interrupted() != Some(ancestry.head) {
+            self.discard(&[PAGES, VALUES])?;
+        }
+        self.save(Bookmark {
+            head: ancestry.head,
+            settled: Some(ancestry.settled()),
+            rehearsed: self.rehearsed(),
+            is_done: false,
+        })
+    }
+
+    fn save(&mut self, bookmark: Bookmark) -> Result<(), FileError> {
+        self.bookmark = Some(bookmark);
+        journal::save(&self.file(BOOKMARK), &bookmark)
+    }
+
+    pub(super) fn discard(&self, journals: &[&str]) -> Result<(), FileError> {
+        journals
+            .iter()
+            .try_for_each(|name| journal::remove(&self.file(name)))
+    }
+
+    /// Removes the files that each run writes again.
+    pub(super) fn tidy(&self) -> Result<(), FileError> {
+        remove_if_there(&self.file(TEMPLATE))?;
+        remove_if_there(&self.file(GENESIS)).map(drop)
+    }
+
+    /// Keeps only the keys, which `method` found, for a later block.
+    pub(super) fn keep_keys(mut self, method: Method) -> Result<(), FileError> {
+        if let Some(bookmark) = self.bookmark {
+            self.save(Bookmark {
+                rehearsed: Some(method),
+                is_done: true,
+                ..bookmark
+            })?;
+        }
+        self.discard(&[PAGES, VALUES])
+    }
+
+    /// Removes the directory. Files of others stay, and make this fail.
+    pub(super) fn remove(self) -> Result<(), FileError> {
+        self.discard(&[PAGES, KEYS, VALUES])?;
+        remove_if_there(&self.file(REPLAY))?;
+        remove_if_there(&self.file(BOOKMARK))?;
+        fs::remove_dir(&self.path).at("remove", &self.path)
+    }
+}
+
+fn lock(directory: &Path) -> anyhow::Result<File> {
+    let lock = File::open(directory).at("open", directory)?;
+    lock.try_lock().with_context(|| {
+        format!(
+            "cannot lock {}; is another import running?",
+            directory.display()
+        )
+    })?;
+    Ok(lock)
+}
+
+/// Finds and locks the directory in `parent` with the most advanced rehearsal of the node's chain.
+fn newest_rehearsal(node: &OldNode, parent: &Path) -> anyhow::Result<Option<(PathBuf, File)>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.extension().is_some_and(|name| name == EXTENSION)
+            && let Ok(Some(bookmark)) = journal::load::<Bookmark>(&path.join(BOOKMARK))
+            && bookmark.rehearsed.is_some()
+            && bookmark.has_settled_block(node)?
+            && let Ok(lock) = lock(&path)
+        {
+            found.push((bookmark.head.number, path, lock));
+        }
+    }
+    let newest = found.into_iter().max_by_key(|(height, ..)| *height);
+    Ok(newest.map(|(_, path, lock)| (path, lock)))
+}

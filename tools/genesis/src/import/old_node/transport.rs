@@ -1,0 +1,300 @@
+//! One HTTP request to the old node, and what its failure means.
+//!
+//! The commands' JSON-RPC client drops the status of a response that has a JSON-RPC error, and parses each result into a tree.
+//! Retries need the status, and blocks are too large for trees.
+
+use std::time::Duration;
+
+use alloy_json_rpc::ErrorPayload;
+use axolotl_client::http;
+use axolotl_service::{
+    basic_auth,
+    bearer::BearerToken,
+    http_client::{self, ServerFault, Trust},
+    url_secrets::{self, Secrets},
+};
+use reqwest::{
+    StatusCode, Url,
+    header::{AUTHORIZATION, HeaderMap, RETRY_AFTER},
+    redirect::Policy,
+};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json, value::RawValue};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_REDIRECTS: usize = 4;
+/// Most of an error page that is read; a JSON-RPC error fits.
+const MAX_ERROR_BYTES: usize = 16 << 10;
+/// geth's code for a call that exceeds its timeout.
+const TIMED_OUT: i64 = -32002;
+/// geth's code for a batch whose response exceeds its limit.
+const RESPONSE_TOO_LARGE: i64 = -32003;
+
+/// What one request may take.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    timeout: Duration,
+    bytes: usize,
+}
+
+impl Limits {
+    /// For the first call, so that a wrong address fails soon.
+    pub(super) const FIRST: Self = Self {
+        timeout: CONNECT_TIMEOUT,
+        bytes: 1 << 20,
+    };
+    /// For a request that can be repeated in smaller parts.
+    pub(super) const DIVISIBLE: Self = Self {
+        timeout: Duration::from_secs(60),
+        bytes: 16 << 20,
+    };
+    /// For any other. A trace may take minutes, and GoQuorum's 700 million gas buy 87 MB of call data in hexadecimal.
+    pub(super) const WHOLE: Self = Self {
+        timeout: Duration::from_secs(600),
+        bytes: 128 << 20,
+    };
+}
+
+/// Why a call gave no result. No variant has a secret of the URL.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::import) enum CallError {
+    #[error("{url} is unreachable: {why}")]
+    Unreachable { url: String, why: String },
+    #[error("{url}: {why}")]
+    Tls { url: String, why: String },
+    #[error("{url} did not finish its response: {why}")]
+    Interrupted { url: String, why: String },
+    #[error("{url} answered HTTP {status} ({body:?}); {}", remedy(*status))]
+    Status {
+        url: String,
+        status: StatusCode,
+        body: String,
+        retry_after: Option<Duration>,
+    },
+    #[error("{message} (code {code})")]
+    Refused {
+        code: i64,
+        message: String,
+        /// Axolotl's stable code.
+        reason: Option<String>,
+        is_rate_limit: bool,
+    },
+    #[error("the response exceeds {} MiB; check that the URL is that of a node", bytes >> 20)]
+    TooLarge { bytes: usize },
+    #[error("unexpected response: {quote}")]
+    Unexpected { quote: String },
+}
+
+fn remedy(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        300..=399 => "pass the URL that it redirects to, which may differ only by a final slash",
+        401 => "pass its token with --rpc-token-file, or NAME:PASSWORD@ in the URL",
+        403 => {
+            "allow this host name with --http.vhosts (geth, GoQuorum) or --host-allowlist (Besu), or check the rules of its proxy"
+        }
+        429 => "raise its rate limit, or use a node of your own",
+        500.. => "check the node and its proxy",
+        _ => "check that the URL is that of the node's HTTP JSON-RPC port",
+    }
+}
+
+impl CallError {
+    pub(super) fn is_rate_limit(&self) -> bool {
+        match self {
+            Self::Status { status, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
+            Self::Refused { is_rate_limit, .. } => *is_rate_limit,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the same request may succeed later.
+    pub(in crate::import) fn is_transient(&self) -> bool {
+        self.is_rate_limit()
+            || match self {
+                Self::Unreachable { .. } | Self::Interrupted { .. } => true,
+                // Cloudflare has the statuses from 520 on.
+                Self::Status { status, .. } => {
+                    matches!(status.as_u16(), 408 | 502..=504 | 520..=529)
+                }
+                Self::Refused { code, .. } => *code == TIMED_OUT,
+                _ => false,
+            }
+    }
+
+    /// Returns whether a smaller request may succeed. GoQuorum hangs up at its timeout, which a proxy reports as 502.
+    pub(in crate::import) fn is_overload(&self) -> bool {
+        match self {
+            Self::Interrupted { .. } | Self::TooLarge { .. } => true,
+            Self::Status { status, .. } => {
+                matches!(status.as_u16(), 408 | 413 | 500 | 502 | 504 | 524)
+            }
+            Self::Refused { code, .. } => [TIMED_OUT, RESPONSE_TOO_LARGE].contains(code),
+            _ => false,
+        }
+    }
+
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Status { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
+}
+
+/// The JSON of a result.
+pub(super) type Outcome = Result<Box<RawValue>, CallError>;
+
+#[derive(Deserialize)]
+struct Response {
+    #[serde(default)]
+    id: Value,
+    result: Option<Box<RawValue>>,
+    error: Option<ErrorPayload>,
+}
+
+pub(super) struct Transport {
+    http: reqwest::Client,
+    /// As it was given, without credentials.
+    url: Url,
+    secrets: Secrets,
+}
+
+impl Transport {
+    /// Credentials in the URL outrank the token.
+    pub(super) fn new(url: &str, token: Option<&BearerToken>) -> anyhow::Result<Self> {
+        let secrets = Secrets::of(&url.parse()?);
+        let (url, credentials) = basic_auth::split(url);
+        let authorization = credentials.or(token.map(BearerToken::header));
+        // After any other redirect the call would be repeated as a GET, without its body.
+        let redirects = Policy::custom(|attempt| match attempt.status().as_u16() {
+            307 | 308 if attempt.previous().len() <= MAX_REDIRECTS => attempt.follow(),
+            _ => attempt.stop(),
+        });
+        let http = http_client::trusting(Trust::System)
+            .no_proxy()
+            .default_headers(HeaderMap::from_iter(
+                authorization.map(|value| (AUTHORIZATION, value)),
+            ))
+            .redirect(redirects)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .build()?;
+        let url = url.parse()?;
+        Ok(Self { http, url, secrets })
+    }
+
+    pub(super) async fn call(&self, method: &str, params: &Value, limits: Limits) -> Outcome {
+        let body = self.post(&request(0, method, params), limits).await?;
+        self.outcome(self.parse(&body)?)
+    }
+
+    /// Returns an outcome for each of the parameters, in their order.
+    pub(super) async fn batch(
+        &self,
+        method: &str,
+        params: &[Value],
+    ) -> Result<Vec<Outcome>, CallError> {
+        let calls = params.iter().enumerate();
+        let calls = calls.map(|(id, params)| request(id, method, params));
+        let body = self.post(&calls.collect(), Limits::DIVISIBLE).await?;
+        let mut outcomes = Vec::from_iter(params.iter().map(|_| None));
+        for response in self.parse::<Vec<Response>>(&body)? {
+            let id = response.id.as_u64().and_then(|id| usize::try_from(id).ok());
+            if let Some(place) = id.and_then(|id| outcomes.get_mut(id)) {
+                *place = Some(self.outcome(response));
+            }
+        }
+        let outcomes = outcomes.into_iter().collect::<Option<_>>();
+        outcomes.ok_or_else(|| self.unexpected("the batch lacks responses"))
+    }
+
+    pub(super) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, CallError> {
+        serde_json::from_slice(json).map_err(|error| match error.is_data() {
+            true => self.unexpected(&error.to_string()),
+            false => CallError::Unexpected {
+                quote: self.quote(json),
+            },
+        })
+    }
+
+    async fn post(&self, request: &Value, limits: Limits) -> Result<Vec<u8>, CallError> {
+        let request = self.http.post(self.url.clone()).json(request);
+        let response = request.timeout(limits.timeout).send().await;
+        let mut response = response.map_err(|error| self.failure(error))?;
+        let status = response.status();
+        if status.is_success() {
+            let body = http_client::read_body(response, limits.bytes).await;
+            let bytes = limits.bytes;
+            return body
+                .map_err(|error| self.failure(error))?
+                .ok_or(CallError::TooLarge { bytes });
+        }
+        let retry_after = response.headers().get(RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+        let mut body = Vec::new();
+        while body.len() < MAX_ERROR_BYTES
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend_from_slice(&chunk);
+        }
+        // Besu and Axolotl send some JSON-RPC errors with these statuses. With any other, the status says more.
+        if matches!(status.as_u16(), 400 | 404 | 500)
+            && let Ok(Response {
+                error: Some(error), ..
+            }) = serde_json::from_slice(&body)
+        {
+            return Err(self.refusal(&error));
+        }
+        Err(CallError::Status {
+            url: url_secrets::shown(self.url.as_str()),
+            status,
+            body: self.quote(&body),
+            retry_after: retry_after.map(Duration::from_secs),
+        })
+    }
+
+    fn outcome(&self, response: Response) -> Outcome {
+        match response.error {
+            Some(error) => Err(self.refusal(&error)),
+            None => Ok(response.result.unwrap_or_else(|| RawValue::NULL.to_owned())),
+        }
+    }
+
+    fn refusal(&self, error: &ErrorPayload) -> CallError {
+        #[derive(Deserialize)]
+        struct Data {
+            reason: String,
+        }
+        let data = error.try_data_as::<Data>().and_then(Result::ok);
+        CallError::Refused {
+            code: error.code,
+            message: self.quote(error.message.as_bytes()),
+            reason: data.map(|data| data.reason),
+            is_rate_limit: error.is_retry_err(),
+        }
+    }
+
+    fn failure(&self, error: reqwest::Error) -> CallError {
+        let url = url_secrets::shown(self.url.as_str());
+        let (is_tls, is_connect) = (ServerFault::behind(&error).is_some(), error.is_connect());
+        let why =
+            http_client::diagnose(&error).unwrap_or_else(|| http::cause(&error.without_url()));
+        match (is_tls, is_connect) {
+            (true, _) => CallError::Tls { url, why },
+            (false, true) => CallError::Unreachable { url, why },
+            (false, false) => CallError::Interrupted { url, why },
+        }
+    }
+
+    fn unexpected(&self, detail: &str) -> CallError {
+        let quote = self.quote(detail.as_bytes());
+        CallError::Unexpected { quote }
+    }
+
+    fn quote(&self, text: &[u8]) -> String {
+        self.secrets.quote(text)
+    }
+}
+
+fn request(id: usize, method: &str, params: &Value) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
+}

@@ -1,0 +1,193 @@
+//! A block with its transactions, as the old node's JSON-RPC shows it. Clients differ in the fields that they leave out.
+
+use alloy_consensus::{Header, crypto::secp256k1::recover_signer_unchecked};
+use alloy_eips::{eip2930::AccessList, eip7702::SignedAuthorization};
+use alloy_primitives::{
+    Address, B64, B256, Bloom, Bytes, Signature, TxKind, U8, U64, U128, U256, keccak256,
+};
+use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
+use revm::{context::TxEnv, context_interface::either::Either};
+use serde::{Deserialize, de::IgnoredAny};
+
+use crate::import::{heights::Withdrawal, old_node::OldNode};
+
+/// Bytes with which `extraData` begins under Clique and IBFT.
+const VANITY_BYTES: usize = 32;
+const SEAL_BYTES: usize = 65;
+/// The values of `v` by which GoQuorum marks a private transaction.
+const PRIVATE_V: [u64; 2] = [37, 38];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FullBlock {
+    number: U64,
+    pub(super) hash: B256,
+    pub(super) parent_hash: B256,
+    pub(super) timestamp: U64,
+    pub(super) gas_limit: U64,
+    pub(super) gas_used: U64,
+    pub(super) transactions: Vec<OldTransaction>,
+    #[serde(default)]
+    pub(super) miner: Address,
+    #[serde(default)]
+    pub(super) difficulty: U256,
+    pub(super) mix_hash: Option<B256>,
+    pub(super) base_fee_per_gas: Option<U64>,
+    pub(super) excess_blob_gas: Option<U64>,
+    pub(super) parent_beacon_block_root: Option<B256>,
+    pub(super) withdrawals: Option<Vec<Withdrawal>>,
+    #[serde(default)]
+    uncles: Vec<IgnoredAny>,
+    /// Height and miner of each uncle.
+    #[serde(skip)]
+    pub(super) uncle_miners: Vec<(u64, Address)>,
+    // The other fields serve only to recover the signer.
+    #[serde(default)]
+    extra_data: Bytes,
+    nonce: Option<U64>,
+    sha3_uncles: Option<B256>,
+    state_root: Option<B256>,
+    transactions_root: Option<B256>,
+    receipts_root: Option<B256>,
+    logs_bloom: Option<Bloom>,
+}
+
+/// What follows the vanity under GoQuorum's IBFT.
+#[derive(RlpDecodable, RlpEncodable)]
+pub(super) struct IbftExtra {
+    pub(super) validators: Vec<Address>,
+    pub(super) seal: Bytes,
+    pub(super) committed_seals: Vec<Bytes>,
+}
+
+impl FullBlock {
+    pub(super) fn number(&self) -> u64 {
+        self.number.to()
+    }
+
+    /// Estimates its memory.
+    pub(super) fn bytes(&self) -> usize {
+        let transactions = self.transactions.iter();
+        let transactions = transactions.map(|tx| size_of::<OldTransaction>() + tx.input.len());
+        size_of::<Self>() + self.extra_data.len() + transactions.sum::<usize>()
+    }
+
+    pub(super) fn with_uncles(mut self, node: &OldNode) -> anyhow::Result<Self> {
+        for index in 0..self.uncles.len() {
+            let uncle = node.uncle(self.hash, index)?;
+            self.uncle_miners
+                .push((uncle.number(), uncle.miner.unwrap_or_default()));
+        }
+        Ok(self)
+    }
+
+    /// Returns the account that sealed a block of Clique (EIP-225), whose `miner` is a vote.
+    pub(super) fn clique_signer(&self) -> Option<Address> {
+        let (unsealed, seal) = self.extra_data.split_last_chunk::<SEAL_BYTES>()?;
+        // Some releases of geth show the signer in place of the vote.
+        let is_altered = !self.miner.is_zero() && self.hash_with(&self.extra_data)? != self.hash;
+        signer(seal, self.hash_with(unsealed)?).filter(|_| !is_altered)
+    }
+
+    /// Returns the account that proposed a block of GoQuorum's IBFT, whose `miner` is a vote; `None` for one of QBFT.
+    pub(super) fn ibft_proposer(&self) -> Option<Address> {
+        let (vanity, mut rest) = self.extra_data.split_at_checked(VANITY_BYTES)?;
+        let IbftExtra {
+            validators, seal, ..
+        } = IbftExtra::decode(&mut rest).ok()?;
+        let unsealed = alloy_rlp::encode(IbftExtra {
+            validators,
+            seal: Bytes::new(),
+            committed_seals: Vec::new(),
+        });
+        signer(
+            &seal,
+            keccak256(self.hash_with(&[vanity, &unsealed].concat())?),
+        )
+    }
+
+    /// Returns the hash of the header with this `extraData`.
+    fn hash_with(&self, extra_data: &[u8]) -> Option<B256> {
+        let header = Header {
+            parent_hash: self.parent_hash,
+            ommers_hash: self.sha3_uncles?,
+            beneficiary: self.miner,
+            state_root: self.state_root?,
+            transactions_root: self.transactions_root?,
+            receipts_root: self.receipts_root?,
+            logs_bloom: self.logs_bloom?,
+            difficulty: self.difficulty,
+            number: self.number(),
+            gas_limit: self.gas_limit.to(),
+            gas_used: self.gas_used.to(),
+            timestamp: self.timestamp.to(),
+            extra_data: Bytes::copy_from_slice(extra_data),
+            mix_hash: self.mix_hash?,
+            nonce: B64::from(self.nonce?),
+            base_fee_per_gas: self.base_fee_per_gas.map(|fee| fee.to()),
+            ..Header::default()
+        };
+        Some(header.hash_slow())
+    }
+}
+
+fn signer(seal: &[u8], hash: B256) -> Option<Address> {
+    recover_signer_unchecked(&Signature::from_raw(seal).ok()?, hash).ok()
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OldTransaction {
+    pub(super) hash: B256,
+    /// Not recovered, so Besu's other curve makes no difference.
+    from: Address,
+    to: Option<Address>,
+    nonce: U64,
+    gas: U64,
+    #[serde(default)]
+    value: U256,
+    #[serde(default)]
+    input: Bytes,
+    #[serde(rename = "type")]
+    kind: Option<U8>,
+    v: Option<U256>,
+    gas_price: Option<U128>,
+    max_fee_per_gas: Option<U128>,
+    max_priority_fee_per_gas: Option<U128>,
+    max_fee_per_blob_gas: Option<U128>,
+    access_list: Option<AccessList>,
+    blob_versioned_hashes: Option<Vec<B256>>,
+    authorization_list: Option<Vec<SignedAuthorization>>,
+}
+
+impl OldTransaction {
+    /// Returns whether GoQuorum would take it for private. Elsewhere these values mean chain ID 1.
+    pub(super) fn has_private_mark(&self) -> bool {
+        self.v
+            .is_some_and(|v| PRIVATE_V.contains(&v.saturating_to()))
+    }
+
+    pub(super) fn env(&self) -> TxEnv {
+        let authorizations = self.authorization_list.iter().flatten().cloned();
+        TxEnv {
+            tx_type: self.kind.unwrap_or_default().to(),
+            caller: self.from,
+            gas_limit: self.gas.to(),
+            gas_price: self
+                .max_fee_per_gas
+                .or(self.gas_price)
+                .unwrap_or_default()
+                .to(),
+            kind: TxKind::from(self.to),
+            value: self.value,
+            data: self.input.clone(),
+            nonce: self.nonce.to(),
+            chain_id: None,
+            access_list: self.access_list.clone().unwrap_or_default(),
+            gas_priority_fee: self.max_priority_fee_per_gas.map(|fee| fee.to()),
+            blob_hashes: self.blob_versioned_hashes.clone().unwrap_or_default(),
+            max_fee_per_blob_gas: self.max_fee_per_blob_gas.unwrap_or_default().to(),
+            authorization_list: authorizations.map(Either::Left).collect(),
+        }
+    }
+}

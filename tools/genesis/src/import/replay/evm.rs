@@ -1,0 +1,173 @@
+//! revm on the state of the replay. Nothing here changes that state.
+
+use std::collections::VecDeque;
+
+use alloy_primitives::{Address, B256, Bytes, U256};
+use redb::StorageError;
+use revm::{
+    Context, Database, ExecuteEvm, InspectEvm, Inspector, MainBuilder, SystemCallEvm,
+    bytecode::opcode,
+    context::{
+        BlockEnv, CfgEnv, DBErrorMarker, TxEnv,
+        result::{EVMError, ResultAndState},
+    },
+    context_interface::block::BlobExcessGasAndPrice,
+    handler::{MainnetContext, MainnetEvm},
+    interpreter::{
+        CallInputs, CallOutcome, CallScheme, InstructionResult, Interpreter,
+        interpreter_types::{InputsTr, Jumps},
+    },
+    primitives::{
+        eip3860::MAX_INITCODE_SIZE, eip4844::BLOB_BASE_FEE_UPDATE_FRACTION_PRAGUE, hardfork::SpecId,
+    },
+    state::{AccountInfo, Bytecode},
+};
+
+use super::{block::FullBlock, rules::BlockRules, state::State};
+
+/// The gas that Solidity's `transfer` and `send` give the recipient.
+const STIPEND: u64 = 2_300;
+/// Excess blob gas up to which its price fits into 128 bits.
+const MAX_EXCESS_BLOB_GAS: u64 = 1 << 28;
+
+/// The file of the state failed.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(super) struct DiskFault(#[from] StorageError);
+
+impl DBErrorMarker for DiskFault {}
+
+pub(super) type Outcome = Result<ResultAndState, EVMError<DiskFault>>;
+
+/// What a transaction can read.
+pub(super) struct World<'a, 'b> {
+    pub(super) state: &'a mut State<'b>,
+    /// Height of the block's parent.
+    pub(super) parent: u64,
+    /// From that of the parent backwards.
+    pub(super) hashes: &'a VecDeque<B256>,
+}
+
+impl Database for World<'_, '_> {
+    type Error = DiskFault;
+
+    fn basic(&mut self, address: Address) -> Result<Option<AccountInfo>, DiskFault> {
+        Ok(self.state.account(address)?)
+    }
+
+    fn code_by_hash(&mut self, hash: B256) -> Result<Bytecode, DiskFault> {
+        Ok(self.state.code(hash)?)
+    }
+
+    fn storage(&mut self, address: Address, slot: U256) -> Result<U256, DiskFault> {
+        Ok(self.state.slot(address, slot)?)
+    }
+
+    fn block_hash(&mut self, number: u64) -> Result<B256, DiskFault> {
+        let depth = self
+            .parent
+            .checked_sub(number)
+            .and_then(|depth| usize::try_from(depth).ok());
+        let hash = depth.and_then(|depth| self.hashes.get(depth));
+        Ok(hash.copied().unwrap_or_default())
+    }
+}
+
+/// The rules and the block under which transactions run.
+#[derive(Clone)]
+pub(super) struct Env {
+    pub(super) cfg: CfgEnv,
+    pub(super) block: BlockEnv,
+}
+
+impl Env {
+    pub(super) fn new(chain_id: u64, rules: &BlockRules, block: &FullBlock) -> Self {
+        let mut cfg = CfgEnv::new_with_spec(rules.spec).with_chain_id(chain_id);
+        cfg.limit_contract_code_size = Some(rules.max_code_bytes);
+        // Besu keeps this limit whatever its `contractSizeLimit`; revm would derive it from that.
+        cfg.limit_contract_initcode_size = Some(MAX_INITCODE_SIZE);
+        // The old chain has accepted these transactions.
+        cfg.tx_chain_id_check = false;
+        (cfg.disable_eip3607, cfg.disable_block_gas_limit) = (true, true);
+        let excess = block.excess_blob_gas.unwrap_or_default().to::<u64>();
+        let block = BlockEnv {
+            number: U256::from(block.number()),
+            beneficiary: rules.coinbase,
+            timestamp: U256::from(block.timestamp),
+            gas_limit: block.gas_limit.to(),
+            basefee: block
+                .base_fee_per_gas
+                .filter(|_| rules.spec >= SpecId::LONDON)
+                .unwrap_or_default()
+                .to(),
+            difficulty: block.difficulty,
+            prevrandao: Some(block.mix_hash.unwrap_or_default()),
+            blob_excess_gas_and_price: Some(BlobExcessGasAndPrice::new(
+                excess.min(MAX_EXCESS_BLOB_GAS),
+                BLOB_BASE_FEE_UPDATE_FRACTION_PRAGUE,
+            )),
+            ..BlockEnv::default()
+        };
+        Self { cfg, block }
+    }
+
+    fn evm<'w, 'a, 'b>(
+        &self,
+        world: &'w mut World<'a, 'b>,
+    ) -> MainnetEvm<MainnetContext<&'w mut World<'a, 'b>>, Clues> {
+        let context: MainnetContext<_> = Context::new(world, self.cfg.spec);
+        let context = context
+            .with_cfg(self.cfg.clone())
+            .with_block(self.block.clone());
+        context.build_mainnet_with_inspector(Clues::default())
+    }
+
+    pub(super) fn run(&self, world: &mut World<'_, '_>, tx: &TxEnv) -> Outcome {
+        self.evm(world).transact(tx.clone())
+    }
+
+    /// As [`Self::run`], but slower.
+    pub(super) fn inspect(&self, world: &mut World<'_, '_>, tx: TxEnv) -> (Outcome, Clues) {
+        let mut evm = self.evm(world);
+        (evm.inspect_tx(tx), evm.inspector)
+    }
+
+    pub(super) fn system_call(
+        &self,
+        world: &mut World<'_, '_>,
+        contract: Address,
+        data: Bytes,
+    ) -> Outcome {
+        self.evm(world).system_call(contract, data)
+    }
+}
+
+/// The first contract that did each of the things which new rules affect.
+#[derive(Default)]
+pub(super) struct Clues {
+    pub(super) failed_on_stipend: Option<Address>,
+    pub(super) ran_out_of_gas: Option<Address>,
+    pub(super) read_difficulty: Option<Address>,
+}
+
+impl<C> Inspector<C> for Clues {
+    fn step(&mut self, interpreter: &mut Interpreter, _: &mut C) {
+        if interpreter.bytecode.opcode() == opcode::DIFFICULTY {
+            self.read_difficulty
+                .get_or_insert(interpreter.input.target_address());
+        }
+    }
+
+    fn call_end(&mut self, _: &mut C, call: &CallInputs, outcome: &mut CallOutcome) {
+        use InstructionResult::{MemoryOOG, OutOfGas, PrecompileOOG, ReentrancySentryOOG};
+        let result = outcome.result.result;
+        if !result.is_ok() && call.scheme == CallScheme::Call && call.gas_limit <= STIPEND {
+            self.failed_on_stipend.get_or_insert(call.target_address);
+        } else if matches!(
+            result,
+            OutOfGas | MemoryOOG | PrecompileOOG | ReentrancySentryOOG
+        ) {
+            self.ran_out_of_gas.get_or_insert(call.target_address);
+        }
+    }
+}

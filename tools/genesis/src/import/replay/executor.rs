@@ -1,0 +1,249 @@
+//! Executes one old block.
+
+use std::collections::VecDeque;
+
+use alloy_eips::{
+    eip2935::HISTORY_STORAGE_ADDRESS, eip4788::BEACON_ROOTS_ADDRESS, eip4895::GWEI_TO_WEI,
+    eip7002::WITHDRAWAL_REQUEST_PREDEPLOY_ADDRESS,
+    eip7251::CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS,
+};
+use alloy_primitives::{Address, B256, Bytes, U256};
+use anyhow::ensure;
+use revm::{
+    context::{Transaction, TxEnv, result::EVMError},
+    primitives::hardfork::SpecId,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Comparison, ReplayFault,
+    block::{FullBlock, OldTransaction},
+    comparison::Rehearsal,
+    evm::{Env, World},
+    rules::{BlockRules, Rules},
+    state::State,
+};
+use crate::import::{heights::BLOCKHASH_WINDOW, old_node::HeadFault};
+
+/// How far the replay is, and what it has seen. It is saved with the state.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Position {
+    /// Digest of the accounts of block 0.
+    pub(super) genesis: B256,
+    /// The last block that was executed.
+    pub(super) height: u64,
+    /// The last block with a transaction.
+    pub(super) last_busy_height: u64,
+    /// From that of the last block backwards.
+    hashes: VecDeque<B256>,
+    /// The fork of the last block.
+    fork: u8,
+    pub(super) first_transaction: Option<B256>,
+    pub(super) comparison: Comparison,
+}
+
+impl Position {
+    pub(super) fn new(genesis: B256) -> Self {
+        Self {
+            genesis,
+            height: 0,
+            last_busy_height: 0,
+            hashes: VecDeque::new(),
+            fork: 0,
+            first_transaction: None,
+            comparison: Comparison::default(),
+        }
+    }
+
+    /// Returns the hash of the last block, unless that is the genesis.
+    pub(super) fn hash(&self) -> Option<B256> {
+        self.hashes.front().copied()
+    }
+}
+
+pub(super) struct Executor {
+    rules: Rules,
+    chain_id: u64,
+    position: Position,
+}
+
+impl Executor {
+    pub(super) fn new(rules: Rules, chain_id: u64, position: Position) -> Self {
+        Self {
+            rules,
+            chain_id,
+            position,
+        }
+    }
+
+    pub(super) fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    pub(super) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// Executes the next block. After an error, state and position must not be saved.
+    pub(super) fn execute(
+        &mut self,
+        state: &mut State<'_>,
+        block: &FullBlock,
+    ) -> anyhow::Result<()> {
+        let (position, rules) = (&mut self.position, self.rules.at(block));
+        match position.hash() {
+            Some(parent) => ensure!(
+                parent == block.parent_hash,
+                HeadFault::Reorganized(position.height)
+            ),
+            None => position.hashes.push_front(block.parent_hash),
+        }
+        // What differs under an earlier fork has already changed on the old chain.
+        if position.fork != u8::from(rules.spec) {
+            (position.fork, position.comparison) = (rules.spec.into(), Comparison::default());
+        }
+        let env = Env::new(self.chain_id, &rules, block);
+        let mut run = BlockRun {
+            world: World {
+                state,
+                parent: position.height,
+                hashes: &position.hashes,
+            },
+            rehearsal: Rehearsal::of(&env, block),
+            env,
+            rules,
+            block,
+        };
+        run.begin()?;
+        let mut found = 0_u64;
+        for transaction in &block.transactions {
+            found = found.saturating_add(run.transact(transaction, &mut position.comparison)?);
+            position.first_transaction.get_or_insert(transaction.hash);
+            position.last_busy_height = block.number();
+        }
+        let stated = block.gas_used.to();
+        ensure!(
+            found == stated,
+            ReplayFault::GasUsed {
+                block: block.number(),
+                stated,
+                found
+            }
+        );
+        run.end()?;
+        position.height = block.number();
+        position.hashes.push_front(block.hash);
+        position.hashes.truncate(BLOCKHASH_WINDOW as usize);
+        Ok(())
+    }
+}
+
+/// The steps of one block.
+struct BlockRun<'a, 'b> {
+    world: World<'a, 'b>,
+    env: Env,
+    rehearsal: Option<Rehearsal>,
+    rules: BlockRules,
+    block: &'a FullBlock,
+}
+
+impl BlockRun<'_, '_> {
+    fn begin(&mut self) -> anyhow::Result<()> {
+        if let Some(root) = self.block.parent_beacon_block_root {
+            self.system_call(SpecId::CANCUN, BEACON_ROOTS_ADDRESS, root.into())?;
+        }
+        self.system_call(
+            SpecId::PRAGUE,
+            HISTORY_STORAGE_ADDRESS,
+            self.block.parent_hash.into(),
+        )
+    }
+
+    fn system_call(&mut self, since: SpecId, contract: Address, data: Bytes) -> anyhow::Result<()> {
+        if self.rules.spec >= since && self.world.state.account(contract)?.is_some() {
+            let changes = self.env.system_call(&mut self.world, contract, data)?.state;
+            self.world.state.apply(&changes)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the gas that the transaction used.
+    fn transact(
+        &mut self,
+        transaction: &OldTransaction,
+        comparison: &mut Comparison,
+    ) -> anyhow::Result<u64> {
+        let tx = transaction.env();
+        // Its code runs on a private state, and its gas is not in the header.
+        if self.rules.has_privacy && transaction.has_private_mark() {
+            self.set_sender(&tx, tx.nonce.saturating_add(1), U256::ZERO)?;
+            return Ok(0);
+        }
+        self.set_sender(&tx, tx.nonce, tx.max_balance_spending().unwrap_or_default())?;
+        let old = match self.env.run(&mut self.world, &tx) {
+            Err(EVMError::Database(error)) => return Err(error.into()),
+            outcome => outcome.map_err(|error| ReplayFault::Invalid {
+                block: self.block.number(),
+                transaction: transaction.hash,
+                why: error.to_string(),
+            })?,
+        };
+        if let Some(rehearsal) = &self.rehearsal {
+            let change = rehearsal.change(&mut self.world, &tx, &old)?;
+            comparison.add(change, self.block.number(), transaction.hash);
+        }
+        self.world.state.apply(&old.state)?;
+        let gas = old.result.tx_gas_used();
+        if self.rules.payee != self.rules.coinbase {
+            let fee = U256::from(gas) * U256::from(tx.gas_price);
+            self.world
+                .state
+                .pay(self.rules.coinbase, |balance| balance.saturating_sub(fee))?;
+            self.credit(self.rules.payee, fee)?;
+        }
+        Ok(gas)
+    }
+
+    /// Gives the sender this nonce, and at least this balance: a reward that the replay missed must not stop it.
+    fn set_sender(&mut self, tx: &TxEnv, nonce: u64, balance: U256) -> anyhow::Result<()> {
+        let mut sender = self.world.state.account(tx.caller)?.unwrap_or_default();
+        if sender.nonce != nonce || sender.balance < balance {
+            (sender.nonce, sender.balance) = (nonce, sender.balance.max(balance));
+            self.world.state.set_account(tx.caller, &sender)?;
+        }
+        Ok(())
+    }
+
+    fn credit(&mut self, address: Address, wei: U256) -> anyhow::Result<()> {
+        Ok(self
+            .world
+            .state
+            .pay(address, |balance| balance.saturating_add(wei))?)
+    }
+
+    fn end(&mut self) -> anyhow::Result<()> {
+        let (block, reward) = (self.block, self.rules.reward);
+        for &(height, miner) in &block.uncle_miners {
+            let eighths = height.saturating_add(8).saturating_sub(block.number());
+            self.credit(
+                miner,
+                reward.saturating_mul(U256::from(eighths)) / U256::from(8),
+            )?;
+            self.credit(self.rules.payee, reward / U256::from(32))?;
+        }
+        self.credit(self.rules.payee, reward)?;
+        for withdrawal in block.withdrawals.iter().flatten() {
+            self.credit(
+                withdrawal.address,
+                withdrawal.amount.saturating_mul(U256::from(GWEI_TO_WEI)),
+            )?;
+        }
+        for queue in [
+            WITHDRAWAL_REQUEST_PREDEPLOY_ADDRESS,
+            CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS,
+        ] {
+            self.system_call(SpecId::PRAGUE, queue, Bytes::new())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,245 @@
+//! The rules of each old block, from the old genesis.
+//!
+//! | Chain | `COINBASE` | Fees and reward go to | Reward |
+//! |---|---|---|---|
+//! | Besu's QBFT and IBFT 2 | `miningbeneficiary`, or `miner` | the same | `blockreward` |
+//! | GoQuorum's QBFT | `miner` | `miningBeneficiary`, or the same | `blockReward` |
+//! | GoQuorum's IBFT | signer of the seal | `miningBeneficiary`, or the same | none |
+//! | Clique | signer of the seal | the same | none |
+//! | Ethash, Raft | `miner` | the same | 5, 3 or 2 ether, by the fork |
+//!
+//! Not implemented: Constantinople without Petersburg (EIP-1283), the DAO fork, and Besu's `evmStackSize`.
+
+use alloy_primitives::{Address, U256};
+use revm::primitives::{eip170::MAX_CODE_SIZE, hardfork::SpecId};
+
+use super::{ReplayFault, block::FullBlock};
+use crate::import::{
+    fields::{Field, Fields},
+    transitions::EARLIEST_TIMESTAMP,
+    translate::Client,
+};
+
+/// Forks that change execution. As in Besu, the latest one that is active implies all earlier ones.
+const FORKS: [(&str, SpecId); 15] = [
+    ("homesteadblock", SpecId::HOMESTEAD),
+    ("eip150block", SpecId::TANGERINE),
+    ("eip158block", SpecId::SPURIOUS_DRAGON),
+    ("byzantiumblock", SpecId::BYZANTIUM),
+    ("constantinopleblock", SpecId::PETERSBURG),
+    ("constantinoplefixblock", SpecId::PETERSBURG),
+    ("petersburgblock", SpecId::PETERSBURG),
+    ("istanbulblock", SpecId::ISTANBUL),
+    ("muirglacierblock", SpecId::ISTANBUL),
+    ("berlinblock", SpecId::BERLIN),
+    ("londonblock", SpecId::LONDON),
+    ("arrowglacierblock", SpecId::LONDON),
+    ("grayglacierblock", SpecId::LONDON),
+    ("yolov3block", SpecId::BERLIN),
+    ("mergenetsplitblock", SpecId::MERGE),
+];
+const FORKS_BY_TIME: [(&str, SpecId); 4] = [
+    ("shanghaitime", SpecId::SHANGHAI),
+    ("cancuntime", SpecId::CANCUN),
+    ("praguetime", SpecId::PRAGUE),
+    ("osakatime", SpecId::OSAKA),
+];
+const ETHER: u64 = 1_000_000_000_000_000_000;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Engine {
+    Bft,
+    Clique,
+    Ethash,
+    Raft,
+}
+
+/// The values of a setting, each with the height or the time from which it applies. The last one that is reached counts.
+struct Schedule<T>(Vec<(u64, T)>);
+
+impl<T: Copy> Schedule<T> {
+    fn at(&self, block: &FullBlock) -> Option<T> {
+        let is_reached = |from: u64| match from >= EARLIEST_TIMESTAMP {
+            true => block.timestamp.to::<u64>() >= from,
+            false => block.number() >= from,
+        };
+        let mut newest_first = self.0.iter().rev();
+        newest_first.find_map(|(from, value)| is_reached(*from).then_some(*value))
+    }
+}
+
+pub(super) struct Rules {
+    client: Client,
+    engine: Engine,
+    forks: Vec<(u64, SpecId)>,
+    forks_by_time: Vec<(u64, SpecId)>,
+    max_code_bytes: Schedule<usize>,
+    reward: Schedule<U256>,
+    beneficiary: Schedule<Option<Address>>,
+    /// Whether GoQuorum's private transactions are switched on.
+    has_privacy: bool,
+}
+
+/// The rules of one block.
+pub(super) struct BlockRules {
+    pub(super) spec: SpecId,
+    pub(super) max_code_bytes: usize,
+    pub(super) coinbase: Address,
+    /// Gets the fees and the reward.
+    pub(super) payee: Address,
+    pub(super) reward: U256,
+    pub(super) has_privacy: bool,
+}
+
+impl Rules {
+    pub(super) fn of(fields: &Fields) -> Result<Self, ReplayFault> {
+        let client = Client::of(fields);
+        if !matches!(client, Client::Besu | Client::GoQuorum | Client::Geth) {
+            return Err(ReplayFault::Client(client));
+        }
+        let is_quorum = client == Client::GoQuorum;
+        let bft = [
+            ".config.qbft",
+            ".config.ibft2",
+            ".config.ibft",
+            ".config.istanbul",
+            ".config.transitions.algorithm",
+        ];
+        let engine = match () {
+            () if fields.has(&[".config.clique"]) => Engine::Clique,
+            () if fields.has(&bft) => Engine::Bft,
+            () if is_quorum && !fields.has(&[".config.ethash"]) => Engine::Raft,
+            () => Engine::Ethash,
+        };
+        let number = |name: &str| {
+            let field = fields
+                .iter()
+                .find(|field| field.key.strip_prefix(".config.") == Some(name));
+            field?.number().ok()
+        };
+        let forks = |names: &[(&str, SpecId)]| {
+            let is_known = |spec: SpecId| match client {
+                // It is geth 1.10.3, and ignores later forks.
+                Client::GoQuorum => spec <= SpecId::BERLIN,
+                // Its `mergeNetsplitBlock` only separates peers.
+                Client::Geth => spec != SpecId::MERGE,
+                _ => true,
+            };
+            let known = names.iter().filter(|(_, spec)| is_known(*spec));
+            known
+                .filter_map(|(name, spec)| Some((number(name)?, *spec)))
+                .collect()
+        };
+        // A chain of Besu that moves from IBFT to QBFT has the settings of both.
+        let qbft_start = number("qbft.startblock").unwrap_or(0);
+        let named = |names: &[&str]| {
+            let start = |field: &Field| match field.key.as_str() {
+                ".config.maxcodesize" => number("maxcodesizechangeblock").unwrap_or(0),
+                key if key.contains(".qbft.") => field.from_block.max(qbft_start),
+                _ => field.from_block,
+            };
+            let all = names
+                .iter()
+                .flat_map(|name| fields.iter().filter(move |field| field.is(name)));
+            let mut all = Vec::from_iter(all.map(|field| (start(field), field)));
+            all.sort_by_key(|(from, field)| (*from, field.key.contains(".transitions.")));
+            all.into_iter()
+        };
+        let code_bytes = |(from, field): (u64, &Field)| {
+            let size = usize::try_from(field.number().ok()?)
+                .ok()
+                .filter(|size| *size > 0)?;
+            // GoQuorum counts KiB.
+            Some((
+                from,
+                if is_quorum {
+                    size.saturating_mul(1 << 10).max(MAX_CODE_SIZE)
+                } else {
+                    size
+                },
+            ))
+        };
+        let sizes =
+            named(&["maxcodesize", "maxcodesizeconfig.size"]).chain(named(&["contractsizelimit"]));
+        let rewards =
+            named(&["blockreward"]).filter_map(|(from, field)| Some((from, field.amount().ok()?)));
+        let beneficiaries = named(&["miningbeneficiary", "beneficiarymode"]).filter_map(
+            |(from, field)| match field.is("beneficiarymode") {
+                true => field
+                    .value
+                    .as_str()?
+                    .to_lowercase()
+                    .starts_with("validator")
+                    .then_some((from, None)),
+                false => Some((from, field.address().ok()?)),
+            },
+        );
+        let is_switched_off =
+            |field: &Field| field.is("config.isquorum") && matches!(field.switch(), Ok(false));
+        Ok(Self {
+            client,
+            engine,
+            forks: forks(&FORKS),
+            forks_by_time: forks(&FORKS_BY_TIME),
+            max_code_bytes: Schedule(sizes.filter_map(code_bytes).collect()),
+            reward: Schedule(rewards.collect()),
+            beneficiary: Schedule(beneficiaries.collect()),
+            has_privacy: is_quorum && !fields.iter().any(is_switched_off),
+        })
+    }
+
+    /// Returns whether no block is ever replaced.
+    pub(super) fn has_finality(&self) -> bool {
+        matches!(self.engine, Engine::Bft | Engine::Raft)
+    }
+
+    pub(super) fn at(&self, block: &FullBlock) -> BlockRules {
+        let spec = self.spec(block);
+        // Recovery would cost more than all the rest of an empty block, which pays nobody under these engines.
+        let is_busy = !block.transactions.is_empty();
+        let signer = match self.engine {
+            Engine::Clique if is_busy => block.clique_signer(),
+            Engine::Bft if is_busy && self.client == Client::GoQuorum => block.ibft_proposer(),
+            _ => None,
+        };
+        let author = signer.unwrap_or(block.miner);
+        let payee = self.beneficiary.at(block).flatten().unwrap_or(author);
+        let reward = match self.engine {
+            Engine::Bft if signer.is_none() => self.reward.at(block).unwrap_or_default(),
+            Engine::Ethash | Engine::Raft if spec < SpecId::BYZANTIUM => U256::from(5 * ETHER),
+            Engine::Ethash | Engine::Raft if spec < SpecId::PETERSBURG => U256::from(3 * ETHER),
+            Engine::Ethash | Engine::Raft if spec < SpecId::MERGE => U256::from(2 * ETHER),
+            _ => U256::ZERO,
+        };
+        let default_code_bytes = match spec >= SpecId::SPURIOUS_DRAGON {
+            true => MAX_CODE_SIZE,
+            false => usize::MAX,
+        };
+        BlockRules {
+            spec,
+            max_code_bytes: self.max_code_bytes.at(block).unwrap_or(default_code_bytes),
+            coinbase: if self.client == Client::Besu {
+                payee
+            } else {
+                author
+            },
+            payee,
+            reward,
+            has_privacy: self.has_privacy,
+        }
+    }
+
+    fn spec(&self, block: &FullBlock) -> SpecId {
+        let latest = |forks: &[(u64, SpecId)], now: u64| {
+            let reached = forks.iter().filter(|(from, _)| *from <= now);
+            reached.map(|(_, spec)| *spec).max()
+        };
+        let spec = latest(&self.forks, block.number())
+            .max(latest(&self.forks_by_time, block.timestamp.to()));
+        match spec.unwrap_or(SpecId::FRONTIER) {
+            // No setting has the height of the merge.
+            SpecId::LONDON if block.difficulty.is_zero() => SpecId::MERGE,
+            spec => spec,
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The state of the replay, in a file: flat, without history or tries. It holds only what exists now, so reading its keys does
+//! not take longer on an older chain.
+
+use std::{collections::HashMap, path::Path};
+
+use alloy_primitives::{Address, B256, Bytes, U256};
+use anyhow::Context;
+use axolotl_storage::files::{FileError, remove_if_there};
+use redb::{Database, ReadableTable, StorageError, Table, TableDefinition, WriteTransaction};
+use revm::{
+    primitives::KECCAK_EMPTY,
+    state::{AccountInfo, Bytecode, EvmState},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::import::accounts::Entry;
+
+/// Pages in memory, also those of the open transaction.
+const CACHE_BYTES: usize = 64 << 20;
+/// Analysed code in memory.
+const CODE_CACHE_BYTES: usize = 16 << 20;
+/// The name has the version of the layout, so that another release starts over.
+const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("replay 1");
+
+// The first byte of a key.
+/// Then an address: its nonce, balance and code hash. Then also a slot: its value, without leading zeros.
+const STATE: u8 = 0;
+/// Then an address that a block paid. It stays a key even where the replay has its balance wrong.
+const PAYEE: u8 = 1;
+/// Then the hash of the code.
+const CODE: u8 = 2;
+const POSITION: u8 = 3;
+
+/// The file, with a transaction that is always open.
+pub(super) struct Store {
+    /// `None` only after a failed commit.
+    transaction: Option<WriteTransaction>,
+    database: Database,
+    code: CodeCache,
+}
+
+impl Store {
+    /// Replaces the file by an empty one.
+    pub(super) fn create(path: &Path) -> anyhow::Result<Self> {
+        remove_if_there(path)?;
+        let database = Database::builder().set_cache_size(CACHE_BYTES).create(path);
+        Self::of(database.with_context(|| format!("cannot create {}", path.display()))?)
+    }
+
+    /// Opens the file at its last commit, and returns what was saved with that.
+    pub(super) fn open<P: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<(Self, P)>> {
+        let mut store = Self::of(Database::builder().set_cache_size(CACHE_BYTES).open(path)?)?;
+        let position = store
+            .state()?
+            .get(&[POSITION], |json| serde_json::from_slice(json))?;
+        Ok(position.transpose()?.map(|position| (store, position)))
+    }
+
+    fn of(database: Database) -> anyhow::Result<Self> {
+        Ok(Self {
+            transaction: Some(database.begin_write()?),
+            database,
+            code: CodeCache::default(),
+        })
+    }
+
+    pub(super) fn state(&mut self) -> anyhow::Result<State<'_>> {
+        let transaction = self
+            .transaction
+            .as_ref()
+            .context("an earlier commit failed")?;
+        Ok(State {
+            table: transaction.open_table(TABLE)?,
+            code: &mut self.code,
+        })
+    }
+
+    /// Makes all changes durable, together with `position`.
+    pub(super) fn commit(&mut self, position: &impl Serialize) -> anyhow::Result<()> {
+        self.state()?
+            .put(&[POSITION], &serde_json::to_vec(position)?)?;
+        if let Some(transaction) = self.transaction.take() {
+            transaction.commit().context("cannot save the replay")?;
+        }
+        self.transaction = Some(self.database.begin_write()?);
+        Ok(())
+    }
+}
+
+/// Code by its hash. It starts over when it is full.
+#[derive(Default)]
+struct CodeCache {
+    by_hash: HashMap<B256, Bytecode>,
+    bytes: usize,
+}
+
+pub(super) struct State<'a> {
+    table: Table<'a, &'static [u8], &'static [u8]>,
+    code: &'a mut CodeCache,
+}
+
+fn key(kind: u8, name: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[kind], name.as_ref()].concat()
+}
+
+fn slot_key(address: Address, slot: U256) -> Vec<u8> {
+    [&[STATE], address.as_slice(), &slot.to_be_bytes::<32>()].concat()
+}
+
+impl State<'_> {
+    fn get<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
+        Ok(self.table.get(key)?.map(|value| read(value.value())))
+    }
+
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
+        self.table.insert(key, value).map(drop)
+    }
+
+    /// Returns an account without its code.
+    pub(super) fn account(&self, address: Address) -> Result<Option<AccountInfo>, StorageError> {
+        self.get(&key(STATE, address), |record| AccountInfo {
+            nonce: U256::from_be_slice(&record[..8]).to(),
+            balance: U256::from_be_slice(&record[8..40]),
+            code_hash: B256::try_from(&record[40..]).unwrap_or(KECCAK_EMPTY),
+            code: None,
+            account_id: None,
+        })
+    }
+
+    pub(super) fn set_account(
+        &mut self,
+        address: Address,
+        info: &AccountInfo,
+    ) -> Result<(), StorageError> {
+        let mut record = [
+            &info.nonce.to_be_bytes()[..],
+            &info.balance.to_be_bytes::<32>(),
+        ]
+        .concat();
+        if info.code_hash != KECCAK_EMPTY {
+            record.extend_from_slice(info.code_hash.as_slice());
+            let code_key = key(CODE, info.code_hash);
+            if let Some(code) = &info.code
+                && self.get(&code_key, |_| ())?.is_none()
+            {
+                self.put(&code_key, code.original_byte_slice())?;
+            }
+        }
+        self.put(&key(STATE, address), &record)
+    }
+
+    pub(super) fn code(&mut self, hash: B256) -> Result<Bytecode, StorageError> {
+        if let Some(code) = self.code.by_hash.get(&hash) {
+            return Ok(code.clone());
+        }
+        let code = self.get(&key(CODE, hash), Bytes::copy_from_slice)?;
+        let code = analysed(code.unwrap_or_default());
+        if self.code.bytes >= CODE_CACHE_BYTES {
+            *self.code = CodeCache::default();
+        }
+        // The entry and the analysis count too, or millions of tiny contracts would fit.
+        self.code.bytes += code.len() + 256;
+        self.code.by_hash.insert(hash, code.clone());
+        Ok(code)
+    }
+
+    pub(super) fn slot(&self, address: Address, slot: U256) -> Result<U256, StorageError> {
+        let value = self.get(&slot_key(address, slot), U256::from_be_slice)?;
+        Ok(value.unwrap_or_default())
+    }
+
+    fn set_slot(&mut self, address: Address, slot: U256, value: U256) -> Result<(), StorageError> {
+        match value.is_zero() {
+            true => self.table.remove(&slot_key(address, slot)[..]).map(drop),
+            false => self.put(&slot_key(address, slot), &value.to_be_bytes_trimmed_vec()),
+        }
+    }
+
+    /// Removes an account with its storage.
+    fn remove(&mut self, address: Address) -> Result<(), StorageError> {
+        let (first, last) = (key(STATE, address), slot_key(address, U256::MAX));
+        self.table.retain_in(&first[..]..=&last[..], |_, _| false)
+    }
+
+    /// Adds a part of the genesis.
+    pub(super) fn add(&mut self, entry: Entry) -> Result<(), StorageError> {
+        match entry {
+            Entry::Account(old) => {
+                let info = AccountInfo::default()
+                    .with_nonce(old.nonce)
+                    .with_balance(old.balance);
+                self.set_account(old.address, &info.with_code(analysed(old.code)))
+            }
+            Entry::Slot(address, slot, value) => self.set_slot(address, slot.into(), value),
+        }
+    }
+
+    /// Applies what a transaction changed.
+    pub(super) fn apply(&mut self, changes: &EvmState) -> Result<(), StorageError> {
+        for (&address, account) in changes.iter().filter(|(_, account)| account.is_touched()) {
+            // Before EIP-161, revm marks an empty account as created or untouched.
+            let is_gone =
+                account.is_selfdestructed() || (account.is_empty() && !account.is_created());
+            if (is_gone || account.is_created()) && !account.is_loaded_as_not_existing() {
+                self.remove(address)?;
+            }
+            if is_gone {
+                continue;
+            }
+            if account.is_changed() || account.is_created() {
+                self.set_account(address, &account.info)?;
+            }
+            for (slot, value) in account.changed_storage_slots() {
+                self.set_slot(address, *slot, value.present_value)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes a balance outside of any transaction.
+    pub(super) fn pay(
+        &mut self,
+        address: Address,
+        balance: impl FnOnce(U256) -> U256,
+    ) -> Result<(), StorageError> {
+        if self.get(&key(PAYEE, address), |_| ())?.is_none() {
+            self.put(&key(PAYEE, address), &[])?;
+        }
+        let mut account = self.account(address)?.unwrap_or_default();
+        let (old, new) = (account.balance, balance(account.balance));
+        account.balance = new;
+        match new == old {
+            true => Ok(()),
+            false => self.set_account(address, &account),
+        }
+    }
+
+    /// Visits each account, each of its slots, and each payee.
+    pub(super) fn for_each_key(
+        &self,
+        mut visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
+    ) -> anyhow::Result<()> {
+        for entry in self.table.range(&[STATE][..]..&[CODE][..])? {
+            let (key, _) = entry?;
+            let (address, slot) = key.value()[1..].split_at(Address::len_bytes());
+            visit(Address::from_slice(address), B256::try_from(slot).ok())?;
+        }
+        Ok(())
+    }
+}
+
+/// Before London, code could begin like a delegation (EIP-7702) without being one.
+fn analysed(code: Bytes) -> Bytecode {
+    Bytecode::new_raw_checked(code.clone()).unwrap_or_else(|_| Bytecode::new_legacy(code))
+}
