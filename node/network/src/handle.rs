@@ -64,7 +64,7 @@ pub type StatusSource = Arc<dyn Fn(&PublicKey) -> PeerStatus + Send + Sync>;
 pub struct MessageToken {
     pub(crate) id: MessageId,
     pub(crate) source: PeerId,
-    /// Whether its author sent it to every peer, so that nobody relays it.
+    /// Whether its author sent it to every validator, so that nobody relays it.
     pub(crate) is_direct: bool,
     /// When the message was read; its verdict may be taken a second later.
     pub(crate) read_at: Instant,
@@ -250,6 +250,7 @@ pub(crate) enum Command {
     },
     SetAllowed(BTreeMap<PublicKey, Vec<String>>),
     SetOptional(BTreeSet<PublicKey>),
+    SetValidators(BTreeSet<PublicKey>),
     Dial(Multiaddr),
     Report(PublicKey, Fault),
     Announce(PublicKey),
@@ -295,7 +296,7 @@ impl Network {
     }
 
     /// Gossips a vote or a proposal: like [`Network::publish_consensus`], but a short one is not relayed while this node
-    /// reaches every peer.
+    /// reaches every validator.
     ///
     /// # Errors
     /// As [`Network::publish_consensus`].
@@ -307,7 +308,7 @@ impl Network {
     }
 
     /// Gossips a heartbeat of consensus: like [`Network::publish_directly`], but it is not announced afterwards while every
-    /// connection works.
+    /// connection to a validator works.
     ///
     /// # Errors
     /// As [`Network::publish_consensus`].
@@ -324,7 +325,10 @@ impl Network {
     }
 
     fn is_short(&self, bytes: &[u8]) -> bool {
-        bytes.len() <= MAX_DIRECT_RELAY_BYTES / self.peers.borrow().len().max(1)
+        // A relay costs nothing for a peer that is offline.
+        let peers = self.peers.borrow();
+        let connected = peers.iter().filter(|peer| peer.connected).count();
+        bytes.len() <= MAX_DIRECT_RELAY_BYTES / connected.max(1)
     }
 
     /// Gossips a planned epoch record. Never waits. The same bytes are sent once in 5 s only: a
@@ -604,6 +608,13 @@ impl Network {
     pub async fn set_optional(&self, peers: BTreeSet<PublicKey>) {
         // An error means that the network has ended; its task handle reports that.
         let _ = self.commands.send(Command::SetOptional(peers)).await;
+    }
+
+    /// Replaces the admitted peers that have a seat or are about to get one. Messages are relayed only while one of them is
+    /// missing, and they are dialled first. Until the first call, every admitted peer counts as one.
+    pub async fn set_validators(&self, peers: BTreeSet<PublicKey>) {
+        // An error means that the network has ended; its task handle reports that.
+        let _ = self.commands.send(Command::SetValidators(peers)).await;
     }
 
     /// Dials an address, with or without `/p2p/…`. The peer that answers must be on the allow list.

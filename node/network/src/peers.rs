@@ -17,15 +17,18 @@ use super::{
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
         DOUBTED_AFTER, FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS,
-        MAX_DIALS_PER_TICK, PONG_BEFORE_CLOSE, PONG_FRESH, RECORD_BYTES_PER_S,
-        RECORD_MESSAGES_PER_S, REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK,
-        TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
+        MAX_DIALS_PER_TICK, MAX_PENDING_OUTGOING, PONG_BEFORE_CLOSE, PONG_FRESH,
+        RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S, REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL,
+        STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
 };
 
 /// Failed dials in a row after which a peer that may be gone for good is left to dial this node.
 const OPTIONAL_DIALS: u32 = 10;
+/// Most dials under way to peers that are not validators. A dial to a machine that is off lasts until its timeout, and must
+/// leave room for those to validators.
+const MAX_OBSERVER_DIALS: usize = MAX_PENDING_OUTGOING as usize / 2;
 
 /// Kinds of traffic with a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +164,8 @@ pub(crate) enum Change {
 pub(crate) struct Peers {
     own: PublicKey,
     map: BTreeMap<PublicKey, Peer>,
+    /// Until they are named, every allowed peer counts as a validator.
+    validators: Option<BTreeSet<PublicKey>>,
     jitter: u64,
     book_dirty: bool,
     /// Whether anything of [`PeerInfo`] changed since it was last asked for.
@@ -173,6 +178,7 @@ impl Peers {
         let mut peers = Self {
             own,
             map: BTreeMap::new(),
+            validators: None,
             jitter: seed,
             book_dirty: false,
             changed: true,
@@ -248,6 +254,23 @@ impl Peers {
         }
     }
 
+    /// Replaces the peers that this node's messages must reach.
+    pub(crate) fn set_validators(&mut self, keys: BTreeSet<PublicKey>) {
+        self.validators = Some(keys);
+    }
+
+    fn is_validator(&self, key: &PublicKey) -> bool {
+        self.validators
+            .as_ref()
+            .is_none_or(|keys| keys.contains(key))
+    }
+
+    /// Returns the validators on the allow list, without this node.
+    fn allowed_validators(&self) -> impl Iterator<Item = &Peer> {
+        let all = self.map.iter();
+        all.filter_map(|(key, peer)| (peer.allowed && self.is_validator(key)).then_some(peer))
+    }
+
     /// Returns whether the peer may connect now.
     pub(crate) fn admitted(&self, now: Instant, key: &PublicKey) -> bool {
         self.map
@@ -284,23 +307,40 @@ impl Peers {
         }
     }
 
-    /// Returns the peers to dial now, with their addresses.
+    /// Returns the peers to dial now, with their addresses. Validators come first: an exit counts only after a redial.
     pub(crate) fn dials(&mut self, now: Instant) -> Vec<(PublicKey, Vec<Multiaddr>)> {
-        let mut dials = Vec::new();
-        for (key, peer) in &mut self.map {
-            let due = peer.allowed
-                && !peer.dialling
+        let mut room = MAX_OBSERVER_DIALS;
+        let mut due = Vec::new();
+        for (key, peer) in &self.map {
+            let is_observer = !self.is_validator(key);
+            if peer.dialling {
+                room = room.saturating_sub(usize::from(is_observer));
+            } else if peer.allowed
                 && peer.connections.is_empty()
                 && peer.dial_due <= now
                 && !(peer.is_optional && peer.failed_dials >= OPTIONAL_DIALS)
-                && !peer.score.banned(now);
-            if due && dials.len() < MAX_DIALS_PER_TICK {
-                let addresses = peer.addresses();
-                if !addresses.is_empty() {
-                    peer.dialling = true;
-                    self.changed |= !std::mem::replace(&mut peer.redialled, true);
-                    dials.push((*key, addresses));
-                }
+                && !peer.score.banned(now)
+            {
+                // Observers take turns, so that those that never answer do not keep all the room.
+                due.push((is_observer.then_some(peer.dial_due), *key));
+            }
+        }
+        due.sort_unstable();
+        let mut dials = Vec::new();
+        for (turn, key) in due {
+            let is_observer = turn.is_some();
+            if dials.len() == MAX_DIALS_PER_TICK || (is_observer && room == 0) {
+                break;
+            }
+            let Some(peer) = self.map.get_mut(&key) else {
+                continue;
+            };
+            let addresses = peer.addresses();
+            if !addresses.is_empty() {
+                room -= usize::from(is_observer);
+                peer.dialling = true;
+                self.changed |= !std::mem::replace(&mut peer.redialled, true);
+                dials.push((key, addresses));
             }
         }
         dials
@@ -423,20 +463,20 @@ impl Peers {
         }
     }
 
-    /// Number of peers on the allow list, without this node.
-    pub(crate) fn listed(&self) -> usize {
-        self.map.values().filter(|peer| peer.allowed).count()
+    /// Returns the number of validators on the allow list, without this node.
+    pub(crate) fn validator_count(&self) -> usize {
+        self.allowed_validators().count()
     }
 
-    /// Returns whether a peer on the allow list is connected, as far as its signs of life show.
-    pub(crate) fn reaches(&self, key: &PublicKey) -> bool {
-        let peer = self.map.get(key);
+    /// Returns whether a peer is one of those validators, and is connected as far as its signs of life show.
+    pub(crate) fn reaches_validator(&self, key: &PublicKey) -> bool {
+        let peer = self.map.get(key).filter(|_| self.is_validator(key));
         peer.is_some_and(|peer| peer.allowed && !peer.connections.is_empty())
     }
 
-    /// Returns whether every connection has just shown a sign of life.
+    /// Returns whether every connection to a validator has just shown a sign of life.
     pub(crate) fn hears_all(&self, now: Instant) -> bool {
-        let mut all = self.map.values().flat_map(|peer| &peer.connections);
+        let mut all = self.allowed_validators().flat_map(|peer| &peer.connections);
         all.all(|open| now <= open.alive_at() + DOUBTED_AFTER)
     }
 

@@ -7,7 +7,7 @@ use libp2p::gossipsub;
 use super::{identity::public_key, service::Service};
 
 impl Service {
-    /// Publishes a vote or a proposal: on the direct topic, if it reaches everybody.
+    /// Publishes a vote or a proposal: on the direct topic, if it reaches every validator.
     pub(super) fn publish_directly(&mut self, bytes: Vec<u8>) {
         let topics = &self.parts.topics;
         let (direct, relayed) = (topics.consensus_direct.hash(), topics.consensus.hash());
@@ -15,8 +15,8 @@ impl Service {
         self.publish(topic, bytes, "consensus");
     }
 
-    /// Publishes a heartbeat. Nobody announces a direct one, so it is relayed as soon as a connection is in doubt: a peer that
-    /// alone saw the connection end would otherwise take this node for exited.
+    /// Publishes a heartbeat. Nobody announces a direct one, so it is relayed as soon as a validator's connection is in doubt:
+    /// one that alone saw the connection end would otherwise take this node for exited.
     pub(super) fn publish_heartbeat(&mut self, bytes: Vec<u8>) {
         let topics = &self.parts.topics;
         let (direct, relayed) = (topics.consensus_direct.hash(), topics.consensus.hash());
@@ -51,9 +51,9 @@ impl Service {
         self.publish(topic, bytes, "transactions");
     }
 
-    /// Returns the direct topic if every peer on the allow list is connected and subscribed to it. While one is missing,
-    /// others may reach it, and the message is for them to relay. Gossip may hold a dead connection for minutes: whether a
-    /// peer is connected follows from its pongs.
+    /// Returns the direct topic if every validator is connected and subscribed to it. While one is missing, others may reach
+    /// it, and the message is for them to relay. An observer that is left out has announcements and sync. Gossip may hold a
+    /// dead connection for minutes: whether a peer is connected follows from its pongs.
     fn choose(
         &self,
         direct: gossipsub::TopicHash,
@@ -62,10 +62,10 @@ impl Service {
         let peers = &self.parts.peers;
         let subscribed = self.parts.swarm.behaviour().gossip.inner.all_peers();
         let reached = subscribed.filter(|(peer, topics)| {
-            let lives = || public_key(peer).is_some_and(|key| peers.reaches(&key));
+            let lives = || public_key(peer).is_some_and(|key| peers.reaches_validator(&key));
             topics.contains(&&direct) && lives()
         });
-        if reached.count() >= peers.listed() {
+        if reached.count() >= peers.validator_count() {
             direct
         } else {
             relayed

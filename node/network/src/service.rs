@@ -183,6 +183,7 @@ impl Service {
             }
             Command::SetAllowed(list) => self.set_allowed(&list),
             Command::SetOptional(keys) => self.parts.peers.set_optional(&keys),
+            Command::SetValidators(keys) => self.parts.peers.set_validators(keys),
             Command::Dial(address) => self.dial(DialOpts::from(address), None),
             Command::Report(peer, fault) => self.charge(&peer, fault),
             Command::Announce(peer) => self.announce(&peer),

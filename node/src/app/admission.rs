@@ -62,14 +62,19 @@ pub(super) fn configured(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
 /// Keeps the network's allow list up to date.
 pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
     let mut heads = admission.chain.subscribe();
-    let mut epoch = None;
+    let mut built_for = None;
     // A former member may still fetch the block that removed it, and continues to follow the chain.
     let mut former = BTreeSet::new();
     let (mut dirty, mut registry_speaks) = (true, true);
     loop {
         let validators = Arc::clone(&heads.borrow_and_update().validators);
-        if dirty || epoch != Some(validators.epoch()) {
-            epoch = Some(validators.epoch());
+        let staged = admission.chain.staged();
+        let seats = Some((
+            validators.epoch(),
+            staged.as_ref().map(|staged| staged.ballot),
+        ));
+        if dirty || built_for != seats {
+            built_for = seats;
             dirty = false;
             former.extend(validators.members().iter().map(|member| member.public_key));
             while former.len() > FORMER_MAX {
@@ -83,21 +88,22 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
                 &registered,
                 &former,
             );
-            let staged = admission.chain.staged();
             let drafted = staged
                 .as_ref()
                 .map_or(&[][..], |staged| &staged.draft.members);
             let sets = admission.chain.sets();
             list.retain(|key, _| !is_barred(key, &validators, &sets, drafted, &registered));
-            let seated = validators
+            let seated: BTreeSet<_> = validators
                 .members()
                 .iter()
                 .chain(drafted)
-                .map(|member| member.public_key);
+                .map(|member| member.public_key)
+                .collect();
             let named = admission.configured.iter().map(|entry| entry.public_key);
-            let needed: BTreeSet<_> = seated.chain(named).collect();
+            let needed: BTreeSet<_> = seated.iter().copied().chain(named).collect();
             let optional = optional(&list, &needed, &registered);
             admission.sync.set_approved(&needed | &registered.joining);
+            admission.network.set_validators(seated).await;
             admission.network.set_allowed(list).await;
             admission.network.set_optional(optional).await;
         }

@@ -77,7 +77,7 @@ pub use self::{
 
 /// Most nodes that the registry keeps on record, superseded ones included.
 pub const MAX_NODES_KNOWN: usize = 1_024;
-/// Most nodes on record that may not become validators: others always find room.
+/// Most admitted nodes that may not become validators: others always find room. A removed node frees its place.
 pub const MAX_STRANGERS: usize = MAX_NODES_KNOWN / 4;
 /// A label that a node requests has a number at most this far above all others: numbers are never reused.
 pub const MAX_NUMBER_STEP: u64 = 100;

@@ -172,10 +172,12 @@ impl Operator<'_> {
             .kernel
             .membership
             .has_or_gets_seat(&node.record.public_key);
+        let is_removed = node.record.leaving == Some(Leaving::Delete)
+            && self.cluster.kernel.has_lost_admission(&node.record);
         let record = NodeRecord {
-            // A drain must not lift a bar.
+            // A drain must not lift a bar, nor admit a removed node again.
             leaving: Some(
-                if access::is_barred(&self.cluster.kernel, &node.record.public_key) {
+                if is_removed || access::is_barred(&self.cluster.kernel, &node.record.public_key) {
                     Leaving::Delete
                 } else {
                     how

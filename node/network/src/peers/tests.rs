@@ -114,12 +114,12 @@ fn a_connection_without_pongs_is_gone_whatever_the_others_of_its_peer_give() {
     assert_eq!(peers.take_overdue(due), [connection(1)]);
     assert_eq!(peers.take_overdue(due), [], "once");
     assert!(peers.dials(due).is_empty(), "the other one lives");
-    assert!(peers.reaches(&key(1)));
+    assert!(peers.reaches_validator(&key(1)));
     // The library says later that it is closed.
     peers.disconnected(due, &key(1), connection(1));
     assert_eq!(peers.take_overdue(early + PONG_OVERDUE), [connection(2)]);
     assert!(
-        !peers.reaches(&key(1)),
+        !peers.reaches_validator(&key(1)),
         "whatever the library still holds open"
     );
     let again = early + PONG_OVERDUE + 2 * DIAL_BACKOFF_MIN;
@@ -473,4 +473,58 @@ fn heartbeats_need_announcements_from_release_0_5_and_a_relay_once_a_connection_
     assert!(peers.relays_in_doubt(&key(1)));
     assert!(peers.hears_all(start + HEARTBEAT_LATE + TICK));
     assert!(!peers.hears_all(start + DOUBTED_AFTER + TICK));
+}
+
+#[test]
+fn only_validators_must_be_reached_and_heard() {
+    let start = Instant::now();
+    let late = start + DOUBTED_AFTER + TICK;
+    // The first peer hangs, and the second is offline.
+    let mut peers = answering(start);
+    peers.set_allowed(start, &list(&[(1, &[A]), (2, &[A])]));
+    for (validators, count, is_reached, is_heard) in [
+        (vec![0, 1, 2], 2, true, false),
+        (vec![0, 2], 1, false, true),
+        (vec![0], 0, false, true),
+    ] {
+        peers.set_validators(validators.iter().copied().map(key).collect());
+        let found = (
+            peers.validator_count(),
+            peers.reaches_validator(&key(1)),
+            peers.hears_all(late),
+        );
+        assert_eq!(found, (count, is_reached, is_heard), "{validators:?}");
+    }
+}
+
+#[test]
+fn observers_that_never_answer_do_not_delay_the_dial_of_a_validator() {
+    let mut now = Instant::now();
+    let mut peers = peers(now);
+    let all: BTreeMap<_, _> = (1..=200)
+        .map(|seed| (key(seed), vec![A.to_owned()]))
+        .collect();
+    let validator = *all.keys().last().unwrap();
+    peers.set_validators(BTreeSet::from([validator]));
+    peers.set_allowed(now, &all);
+    let mut dialled = BTreeSet::new();
+    for _ in 0..all.len().div_ceil(MAX_OBSERVER_DIALS) {
+        let mut pending = Vec::new();
+        for _ in 0..all.len() {
+            pending.extend(peers.dials(now).into_iter().map(|(key, _)| key));
+        }
+        assert_eq!(
+            (pending[0], pending.len()),
+            (validator, 1 + MAX_OBSERVER_DIALS)
+        );
+        peers.dial_failed(now, &validator);
+        now += 2 * DIAL_BACKOFF_MAX;
+        assert_eq!(peers.dials(now).len(), 1, "room is left for the validator");
+        for key in pending {
+            peers.dial_failed(now, &key);
+            dialled.insert(key);
+        }
+        now += 2 * DIAL_BACKOFF_MAX;
+    }
+    assert_eq!(dialled.len(), all.len(), "each observer had a turn");
 }

@@ -122,6 +122,69 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
     assert_eq!((from, &bytes[..]), (b.key(), &b"contested"[..]));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_observers_cause_no_relays_until_one_gets_a_seat() {
+    let mut nodes = mesh(&[1, 2]).await;
+    let (author, receiver) = (nodes[0].network.clone(), &mut nodes[1]);
+    let listed = (2..=200).map(|seed| (key(seed).public(), Vec::new()));
+    author.set_allowed(listed.collect()).await;
+    let mut seen = author.watch_peers();
+    let is_listed = seen.wait_for(|peers| peers.len() == 199);
+    timeout(DEADLINE, is_listed).await.unwrap().unwrap();
+    for (last_validator, is_direct) in [(2, true), (3, false)] {
+        let validators = (1..=last_validator).map(|seed| key(seed).public());
+        author.set_validators(validators.collect()).await;
+        // Too long to be relayed to every listed peer.
+        let proposal = vec![last_validator; limits::MAX_DIRECT_RELAY_BYTES / 2];
+        author.publish_directly(proposal).unwrap();
+        assert_eq!(receiver.expect_consensus().await.2.is_direct, is_direct);
+        let transactions = [Bytes::from(vec![last_validator])];
+        author.publish_transactions(&transactions).unwrap();
+        let token = receiver.expect("transactions", |event| match event {
+            NetworkEvent::Transactions { token, .. } => token,
+            _ => None,
+        });
+        assert_eq!(token.await.is_direct, is_direct);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_observer_that_reaches_one_validator_hears_the_other_and_is_heard() {
+    let (mut far, mut near) = (Node::start(1).await, Node::start(2).await);
+    let mut observer = Node::start(3).await;
+    let validators = [far.key(), near.key()];
+    for node in [&far, &near, &observer] {
+        node.network.set_validators(validators.into()).await;
+    }
+    // `far` refuses the observer, as a firewall would.
+    far.allow(&[&near]).await;
+    let nowhere = validators.map(|key| (key, Vec::new()));
+    observer.network.set_allowed(nowhere.into()).await;
+    near.allow(&[&far, &observer]).await;
+    near.expect_connected(&[far.key(), observer.key()]).await;
+    far.expect_connected(&[near.key()]).await;
+    observer.expect_connected(&[near.key()]).await;
+
+    far.network.publish_directly(b"vote".to_vec()).unwrap();
+    let (_, _, token) = near.expect_consensus().await;
+    assert!(token.is_direct);
+    near.network.accept(token);
+    assert_eq!(&observer.expect_consensus().await.1[..], b"vote");
+
+    let token_of = |event: NetworkEvent| match event {
+        NetworkEvent::Transactions { token, .. } => token,
+        _ => None,
+    };
+    let transactions = [Bytes::from_static(b"transfer")];
+    observer
+        .network
+        .publish_transactions(&transactions)
+        .unwrap();
+    let token = near.expect("transactions", token_of).await;
+    near.network.accept(token);
+    far.expect("relayed transactions", token_of).await;
+}
+
 /// The verdict on a direct message does not wake the service, but must reach gossip: only accepted messages are offered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_accepted_direct_message_is_offered_to_a_peer_that_lacks_it() {

@@ -116,3 +116,93 @@ fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
         assert_eq!(state_of(&mut site, earlier), None);
     }
 }
+
+/// Stores `count` records like that of `model`, each with a key of its own.
+fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
+    site.input(|core, at| {
+        core.turn(at, |core, out| {
+            let state = &mut core.cluster.kernel;
+            let model = state.nodes.all()[&label(model)].record.clone();
+            // Above the labels that the tests ask for.
+            for number in (state.max_number() + 100..).take(count) {
+                let mut seed = [0; 32];
+                seed[..8].copy_from_slice(&number.to_be_bytes());
+                let mut record = model.clone();
+                (record.label, record.number) = (NodeId::numbered(number), number);
+                record.public_key = axolotl_common::KeyPair::from_seed(&seed).public();
+                state.nodes.put(record, out);
+            }
+        })
+    });
+}
+
+/// Returns whether a registration with the join token finds a place.
+fn finds_place(site: &mut Site<'_>, node: u8, incarnation: u64) -> bool {
+    match site.register(node, node, node, incarnation) {
+        Ok(_) => true,
+        Err(CallError::Refused(Refusal::Full)) => false,
+        Err(other) => panic!("node{node}: {other}"),
+    }
+}
+
+fn remove(site: &mut Site<'_>, node: u8) {
+    site.input(|core, at| core.leave(at, &label(node), Leaving::Delete))
+        .unwrap();
+}
+
+fn is_listed(site: &mut Site<'_>, node: u8) -> bool {
+    let peers = crate::kernel::discovery::peers(&site.core().cluster.kernel);
+    peers
+        .iter()
+        .any(|peer| peer.public_key == key(node).public())
+}
+
+#[test]
+fn a_removed_node_frees_its_place_and_needs_one_to_return() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    assert!(finds_place(&mut site, 6, 1));
+    store_copies(&mut site, 6, crate::MAX_STRANGERS - 1);
+    assert!(!finds_place(&mut site, 7, 1));
+    assert!(finds_place(&mut site, 6, 2), "a restart keeps the place");
+    remove(&mut site, 6);
+    assert!(finds_place(&mut site, 7, 1));
+    assert!(!finds_place(&mut site, 6, 3));
+    assert!(!is_listed(&mut site, 6));
+    remove(&mut site, 7);
+    assert!(finds_place(&mut site, 6, 3));
+    assert!(is_listed(&mut site, 6));
+}
+
+#[test]
+fn a_removed_node_does_not_return_by_draining_itself() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    assert!(finds_place(&mut site, 6, 1));
+    remove(&mut site, 6);
+    let signed = Signed {
+        key: key(6).public(),
+        counter: u64::MAX,
+    };
+    site.input(|core, at| core.leave_itself(at, signed, &label(6)))
+        .unwrap();
+    assert!(!is_listed(&mut site, 6));
+}
+
+#[test]
+fn the_records_of_removed_nodes_leave_room_for_validators() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    assert!(finds_place(&mut site, 6, 1));
+    remove(&mut site, 6);
+    store_copies(
+        &mut site,
+        6,
+        crate::MAX_NODES_KNOWN - crate::MAX_STRANGERS - 2,
+    );
+    assert!(finds_place(&mut site, 7, 1));
+    assert!(!finds_place(&mut site, 8, 1));
+    let approved = &mut site.core().cluster.kernel.rules.approved_keys;
+    approved.insert(key(8).public());
+    assert!(finds_place(&mut site, 8, 1));
+}

@@ -3,7 +3,7 @@
 //! | key | label | answer |
 //! |---|---|---|
 //! | barred | any | refused |
-//! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, unless it is approved |
+//! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, and a free place, unless it is approved |
 //! | known, same volume, incarnation not lower | any | welcome back, under its own label |
 //! | known, other volume or lower incarnation | any | refused |
 //! | known, while another process lives, or was started no less often | any | refused, signed |
@@ -38,6 +38,10 @@ use crate::{
 /// A process whose stream is open counts as alive for this long after its last heartbeat. Shorter than the
 /// time for which a refused process waits, so that a restart is admitted.
 const TAKEN_FOR_ALIVE: Duration = Duration::from_secs(10);
+
+/// Most records of nodes that may not become validators, removed ones included. Those stay on record, so that they stay out,
+/// and must leave room for validators.
+const MAX_STRANGER_RECORDS: usize = MAX_NODES_KNOWN - MAX_STRANGERS;
 
 /// A valid registration, ready to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +152,12 @@ pub(crate) fn register(
             {
                 record.leaving = old.leaving;
             }
+            if state.has_lost_admission(old)
+                && holds_place(state, &record)
+                && !has_free_place(state)
+            {
+                return Err(Refusal::Full);
+            }
             let wished = request.node_id.as_ref();
             let welcome = match wished.filter(|wished| **wished != old.label) {
                 Some(wished) => Welcome::BackAs {
@@ -254,6 +264,20 @@ fn instance_of(state: &State, now: Now, old: &NodeRecord, grant: Option<&Grant>)
     }
 }
 
+/// Whether a node counts towards [`MAX_STRANGERS`].
+fn holds_place(state: &State, record: &NodeRecord) -> bool {
+    !state.may_validate(record) && !state.has_lost_admission(record)
+}
+
+/// Whether one more node that may not become a validator can be admitted.
+fn has_free_place(state: &State) -> bool {
+    let nodes = state.nodes.all().values();
+    nodes
+        .filter(|node| holds_place(state, &node.record))
+        .count()
+        < MAX_STRANGERS
+}
+
 /// Finds the label of a new key.
 fn admit(
     state: &State,
@@ -270,7 +294,8 @@ fn admit(
         Some(Grant::Validate) => false,
         Some(Grant::Connect) | None => !state.may_validate(&record),
     };
-    if is_full || (is_stranger && strangers.count() >= MAX_STRANGERS) {
+    let has_room = strangers.count() < MAX_STRANGER_RECORDS && has_free_place(state);
+    if is_full || (is_stranger && !has_room) {
         return Err(Refusal::Full);
     }
     let volume = |node: &&Node| node.record.volume_id == request.volume_id;
