@@ -18,7 +18,8 @@ from typing import Any
 
 from .client import TIMEOUT_S, MeasurementError, batch, call, require, until
 
-BENCH = ["bench", "--rpc", "http://127.0.0.1:8545", "--json"]
+GATEWAY_URL = "http://127.0.0.1:8545"
+BENCH = ["bench", "--json", "--rpc"]
 # The last development account. A load of ten senders is funded by the richest one alone, so their nonces do not collide.
 SENDER = "0xa0ee7a142d267c1f36714e4a8f75612f20a79720"
 TRANSFER = {"to": SENDER, "gas": hex(21_000)}
@@ -130,7 +131,7 @@ class Chain:
 
     def bench(self, seconds: float, *arguments: object, may_lose: bool = False) -> Any:
         """Returns the report of a load. Fails if an accepted transaction does not become final, unless the caller reports those."""
-        command = (*BENCH, "--duration", f"{round(1000 * seconds)}ms", *arguments)
+        command = (*BENCH, GATEWAY_URL, "--duration", f"{round(1000 * seconds)}ms", *arguments)
         report = json.loads(self.run(*command, program=self.options.driver, report_suffices=may_lose))
         require("finalised" in report, f"the load failed: {report}")
         self.details.append(report)
@@ -146,7 +147,7 @@ class Chain:
         return reports
 
     @contextmanager
-    def load(self, rate: int, most_seconds: float) -> Iterator[None]:
+    def load(self, rate: int, most_seconds: float, url: str = GATEWAY_URL) -> Iterator[None]:
         """Sends transfers in the background."""
         def has_started() -> bool:
             require(bench.poll() is None, "the load did not start")
@@ -154,7 +155,7 @@ class Chain:
             return int(block["number"], 16) > before and any(sent["from"] not in funders for sent in block["transactions"])
 
         before, funders = height(), [account.lower() for account in call("eth_accounts")]
-        command = [str(self.options.driver), *BENCH, "--senders", "10", "--rate", str(rate), "--duration", f"{most_seconds:.0f}s"]
+        command = [str(self.options.driver), *BENCH, url, "--senders", "10", "--rate", str(rate), "--duration", f"{most_seconds:.0f}s"]
         with subprocess.Popen(command, env=self.environment, stdout=subprocess.DEVNULL) as bench:
             try:
                 until("the load", has_started)

@@ -50,10 +50,10 @@ def result_of(answer: Any) -> Any:
 
 
 class Connection:
-    """One connection to the gateway, with one request at a time."""
+    """One connection to the gateway or a node, with one request at a time."""
 
-    def __init__(self) -> None:
-        self.socket = socket.create_connection(GATEWAY, TIMEOUT_S)
+    def __init__(self, port: int = GATEWAY[1]) -> None:
+        self.socket = socket.create_connection((GATEWAY[0], port), TIMEOUT_S)
 
     def close(self) -> None:
         self.socket.close()
