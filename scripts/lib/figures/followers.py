@@ -148,14 +148,15 @@ def followers(chain: Chain) -> Iterator[tuple[str, float]]:
     """CPU and bytes that a follower costs its upstream, and an observer the validators; the delay of two followers in line"""
     count = max(2, min(READERS, chain.scaled(READERS)))
     ports = [FIRST_PORT + 2 * index for index in range(count)]
-    chain.start(settings={"MAX_OBSERVERS": str(count), "SERVE_FOLLOWERS": "true"})
+    # A baseline may be older than followers.
+    has_followers = "--follow" in chain.run("node", "--help")
+    chain.start(settings={"MAX_OBSERVERS": str(count)} | ({"NODE_ENV": "SERVE_FOLLOWERS=true"} if has_followers else {}))
     validators, gateway = voters(), chain.pid_with("gateway")
     # The upstream neither leads nor takes the load, which would add their noise.
     entry, upstream = rpc_port(validators[0]), rpc_port(validators[-1])
     measure = partial(usage, chain, [*validators, gateway], entry)
     without = measure([])
-    # A baseline may be older than followers.
-    if "--follow" in chain.run("node", "--help"):
+    if has_followers:
         yield from delays(chain, upstream, ports[0], ports[1])
         with following(chain, upstream, ports):
             yield from cost("a node for each follower", validators[-1:], count, without, measure(ports))
