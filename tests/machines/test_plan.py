@@ -105,6 +105,12 @@ def plan(machines, **wanted):
         "record": RECORD,
         "site_ca": "ca",
         "has_backup_password": True,
+        "expects_member": False,
+        "owner": "",
+        "registry_url": "",
+        "given": [],
+        "followed": "",
+        "copies_owner_key": False,
     }
     return FILTERS["axolotl_plan"](machines, usual | wanted)
 
@@ -358,6 +364,104 @@ class Admissions(unittest.TestCase):
     def test_a_retiring_machine_loses_all_its_nodes(self):
         registered = [listed(1, 1), listed(3, 1), listed(3, 2)]
         self.assertEqual(admissions(registered, {"m1": [node(1, 1)]}, "m3"), (True, [], ["n3.1", "n3.2"]))
+
+    def test_no_node_of_another_owner_is_removed(self):
+        status = {"nodes": {one["id"]: one for one in [listed(1, 1, id="theirs", peer_id="x", owner="org2"), listed(1, 1, id="ours", peer_id="y", owner="org1")]}}
+        self.assertEqual(FILTERS["axolotl_admissions"](status, {"m1": [node(1, 1)]}, "", "org1")["remove"], ["ours"])
+
+
+OWNED = ["axolotl_owner", "axolotl_owner_key"]
+MEMBER = {
+    "owner": "org2",
+    "registry_url": "https://10.0.0.9:9443",
+    "given": [*OWNED, "axolotl_registry_url", "axolotl_registry_ca"],
+    "record": {"kind": "member", "genesis_hash": "0xaa", "node_keys": {f"0x{n}": {"machine": f"m{n}", "slot": 1} for n in (1, 2)}},
+}
+FOLLOWERS = {"settings": ["FOLLOW", "GENESIS_HASH"], "followed": "0x" + "a" * 64}
+
+
+def members(*numbers):
+    running = ["axolotl-gateway", "axolotl-node@1"]
+    return [worker(n, running=running, nodes=[node(n, 1)], record=MEMBER["record"], fingerprints={}) for n in numbers]
+
+
+class Consortium(PlanCase):
+    def test_a_member_runs_one_node_and_a_gateway_on_each_machine(self):
+        found = first_run([bare(2), bare(1)], **MEMBER | {"record": {}, "genesis": MISSING})
+        urls = ["https://10.0.0.1:8546", "https://10.0.0.2:8546"]
+        self.accepts(found, kind="member", replicas=[], first="m1", node_urls=urls, keys_only=False, needs_template=False)
+        self.assertEqual(found["machines"]["m1"]["stopped"], ["axolotl-node@1", "axolotl-gateway"])
+        self.assertEqual(found["machines"]["m1"]["zone"], "org2.m1")
+
+    def test_an_owner_gets_only_keys_until_it_names_the_answer_to_them(self):
+        self.accepts(first_run([bare(1), bare(2)], **MEMBER | {"record": {}, "given": OWNED}), keys_only=True)
+        self.accepts(first_run(three(bare), owner="org1", given=OWNED, genesis=MISSING), keys_only=True, needs_template=False)
+        found = first_run(three(bare), owner="org1", given=[*OWNED, "axolotl_genesis"])
+        self.accepts(found, kind="site", keys_only=False, needs_template=True)
+        self.assertEqual([len(machine["nodes"]) for machine in found["machines"].values()], [1, 1, 1])
+        self.refuses(first_run(three(bare), owner="org1", given=[*OWNED, "axolotl_genesis"], genesis=MISSING), "template is missing")
+
+    def test_a_member_needs_no_etcd_for_any_run(self):
+        for action in ("deploy", "reboot", "upgrade"):
+            self.accepts(plan(members(1, 2), **MEMBER, action=action))
+        self.accepts(plan([*members(2), bare(3)], **MEMBER, retiring="m1"))
+
+    def test_a_seat_needs_a_spare(self):
+        self.refuses(plan(members(2), **MEMBER, retiring="m1"), "at least two machines")
+
+    def test_an_endorsed_machine_cannot_just_be_dropped(self):
+        self.refuses(plan([*members(2), bare(3)], **MEMBER), "m1 has an endorsed node")
+
+    def test_a_forgotten_variable_changes_no_kind(self):
+        for action, record in product(("deploy", "reboot", "restore"), (MEMBER["record"], {})):
+            found = plan(members(1, 2, 3), **MEMBER | {"registry_url": "", "record": record}, action=action)
+            self.refuses(found, "run a member's validator.* describes a site")
+            self.assertEqual(found["refreshable"], [])
+        self.refuses(plan(three(replica), **MEMBER | {"record": RECORD}), "run a site.* describes a member")
+        self.refuses(first_run(three(bare), expects_member=True), "member.yml needs axolotl_registry_url")
+        self.refuses(plan(three(replica), record=RECORD | {"node_keys": {}}), "axolotl_owner must name")
+
+    def test_mistakes_of_a_member(self):
+        for wanted, pattern in (
+            ({"owner": ""}, "axolotl_owner must name"),
+            ({"owner": "Org-2"}, "lowercase"),
+            ({"owner": 2}, "lowercase"),
+            ({"given": ["axolotl_registry_ca"]}, "axolotl_owner_key must"),
+            ({"given": OWNED}, "axolotl_registry_ca must"),
+            ({"given": [*MEMBER["given"], "axolotl_backup_url"]}, "axolotl_backup_url has no effect"),
+            ({"given": [*MEMBER["given"], "axolotl_genesis"], "genesis": MISSING}, "genesis is missing"),
+            ({"copies_owner_key": True}, "must never reach a machine"),
+            ({"registry_url": "https://a:9443,http://b:9090"}, "expected https"),
+            ({"registry_url": ["https://a:9443"]}, "expected https"),
+            ({"action": "rotate"}, "rotate.yml does not run"),
+            ({"action": "restore"}, "restore.yml does not run"),
+            ({"action": "reboot", "record": {"kind": "member"}}, "has not formed"),
+        ):
+            self.refuses(plan(members(1, 2), **MEMBER | wanted), pattern)
+
+    def test_what_a_founder_cannot_do(self):
+        self.refuses(plan(three(replica), owner="org1", given=OWNED, action="restore"), "cannot restart a chain that has owners")
+        self.refuses(plan(three(replica), owner="org1", given=[*OWNED, "axolotl_offline_keys"]), "do not sign with them")
+
+    def test_followers_need_one_machine_and_no_peer_port(self):
+        found = first_run([bare(1, ports=[50051])], **FOLLOWERS, genesis=MISSING)
+        self.accepts(found, kind="followers", keys_only=False)
+        self.assertNotIn("PORT", found["machines"]["m1"]["nodes"][0]["ports"])
+        self.refuses(first_run([bare(1)], **FOLLOWERS | {"followed": 0xAA}), "in quotes")
+        self.refuses(first_run([bare(1)], **FOLLOWERS, owner="org2", given=["axolotl_owner"]), "axolotl_owner has no effect")
+        record = {"kind": "followers", "genesis_hash": "0xbb"}
+        self.refuses(plan([worker(1, record=record)], **FOLLOWERS, record=record), "is not 0xbb")
+
+    def test_only_replaced_and_retired_keys_are_revoked(self):
+        def sort(retiring="", **keys):
+            machines = {name: {"nodes": [{"slot": 1, "public_key": key}] if key else []} for name, key in keys.items()}
+            return [sorted(keys) for keys in FILTERS["axolotl_node_keys"](MEMBER["record"]["node_keys"], machines, retiring).values()]
+
+        self.assertEqual(sort(m1="0x1", m2="0x2"), [["0x1", "0x2"], []])
+        self.assertEqual(sort(m1="0x3", m2="0x2"), [["0x2", "0x3"], ["0x1"]])
+        self.assertEqual(sort("m1", m2="0x2", m3="0x3"), [["0x2", "0x3"], ["0x1"]])
+        self.assertEqual(sort(m1="", m2="0x2"), [["0x1", "0x2"], []])
+        self.assertEqual(sort(m2="0x2"), [["0x1", "0x2"], []])
 
 
 if __name__ == "__main__":

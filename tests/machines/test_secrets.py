@@ -17,7 +17,15 @@ from unittest.mock import patch
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "deploy/ansible/roles/axolotl/lib"))
 
-from axolotl_site import SiteError, certificates, digests, offline, rotation, tokens
+from axolotl_site import (
+    SiteError,
+    certificates,
+    digests,
+    offline,
+    owners,
+    rotation,
+    tokens,
+)
 from axolotl_site.directory import Directory
 from axolotl_site.layout import Layout
 
@@ -346,6 +354,53 @@ class Waits(unittest.TestCase):
             with patch.object(offline, "is_own_move", return_value=True), patch.object(offline, "approve", return_value="signed"):
                 self.assertEqual(action.begin()["msg"][1:], faults)
             self.assertEqual(set(action.timeouts[1:]), {wait})
+
+
+class Members(SiteCase):
+    def test_a_member_has_no_secret_of_a_registry_and_only_its_nodes_trust_the_founder(self):
+        site, founder = Directory(self.enterContext(TemporaryDirectory())), self.new_site()
+        site.complete({}, lambda _: "", is_restore=False, is_member=True)
+        self.assertFalse(site.has("admin_token") or site.has("backup.pass"))
+        layout = Layout(site, {"address": "10.0.0.1", "host": "m1", "certificates": {}}, False, False, 365, 90)
+        files = layout.everything({}, {}, [], "", str(founder.path / "site-ca.pem"))["files"]
+        trusting = [file["path"] for file in files if founder.text("site-ca.pem") in b64decode(file["base64"]).decode()]
+        self.assertEqual(trusting, ["/etc/axolotl/site/registry-ca.pem", "/etc/axolotl/node/registry-ca.pem"])
+
+    def test_the_registry_ca_is_a_certificate_alone(self):
+        ca = certificates.Ca.generate()
+        owners.check_registry_ca(ca.pem)
+        for text in ("", "a join token", ca.pem + ca.key):
+            self.assertRaises(SiteError, owners.check_registry_ca, text)
+
+    def test_a_template_must_seat_the_founder(self):
+        template = json.dumps({"axolotl": {"owners": [{"name": "org1", "key": "0xa", "validators": ["0xb"]}]}})
+        owners.check_template(template, owners.introduction("org1", "0xa", "0xb"))
+        owners.check_template("{}", "")
+        self.assertRaisesRegex(SiteError, "set axolotl_owner", owners.check_template, template, "")
+        for text, *own in (("{}", "org1", "0xa", "0xb"), (template, "org2", "0xa", "0xb"), (template, "org1", "0xa", "0xc")):
+            self.assertRaisesRegex(SiteError, "owner.txt", owners.check_template, text, owners.introduction(*own))
+
+
+class Drains(unittest.TestCase):
+    def drain(self, drain, status, stops_at=float("inf")):
+        """Returns the result and its time, for a node that always gives these answers."""
+        module, clock = runpy.run_path(str(ROLE / "library/axolotl_node.py"))["drained"], count()
+        answers = {"/drain": drain, "/status": status}
+        with patch("time.monotonic", lambda: self.now), patch("time.sleep", lambda _: setattr(self, "now", next(clock))):
+            self.now = 0
+            module.__globals__.update(call=lambda _, path: answers[path], is_running=lambda: self.now < stops_at)
+            return module(60), self.now
+
+    def test_a_validator_goes_only_when_the_registry_has_stopped_it(self):
+        accepted, refused, seated = (True, {}), (False, {"code": "registry_unreachable", "detail": "refused"}), (True, {"is_validator": True})
+        self.assertEqual(self.drain(accepted, seated, stops_at=40), ({"changed": True}, 40))
+        self.assertIn("no spare has taken its seat", self.drain(accepted, seated)[0]["msg"])
+        self.assertIn("left running: refused", self.drain(refused, seated)[0]["msg"])
+        self.assertTrue(self.drain(refused, (False, {"detail": "it does not answer"}))[0]["failed"])
+
+    def test_a_node_without_a_seat_goes_without_the_registry(self):
+        for status in ((True, {"is_validator": False}), (False, {"code": "awaiting_genesis"})):
+            self.assertEqual(self.drain((False, {}), status), ({"changed": False}, 21))
 
 
 if __name__ == "__main__":

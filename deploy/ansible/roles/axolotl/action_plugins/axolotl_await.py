@@ -22,7 +22,6 @@ from axolotl_site.action import Action
 AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
 # The gateway may restrict methods, and the machine's first node may be syncing.
 ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
-SUBMIT = 'file=$(mktemp) || exit; printf %s "$0" >"$file" && "$@" "$file"; status=$?; rm "$file"; exit "$status"'
 POLL_SECONDS = 1
 # A maintenance needs every validator's heartbeat since its latest request, so it is cut short only to collect approvals.
 APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
@@ -116,7 +115,7 @@ class ActionModule(Action):
         moves = [change for change in guarded if offline.is_own_move(change["review"], self.variable("axolotl_own_moves"))]
         faults = []
         for move in moves:
-            result = self.command(["sh", "-c", SUBMIT, offline.approve(self.offline_keys(), move), *AXOLOTL, "owner", "submit", *endpoint])
+            result = self.command_with_file([*AXOLOTL, "owner", "submit", *endpoint], offline.approve(self.offline_keys(), move))
             if result.get("rc") != 0:
                 faults.append(f"Submitting the approval of epoch {move['epoch']} failed: {result.get('stderr') or result.get('msg')}")
         if faults:

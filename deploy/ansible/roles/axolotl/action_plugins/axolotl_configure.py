@@ -25,4 +25,5 @@ class ActionModule(Action):
         if "settings" not in arguments:
             return self.module("axolotl_write", layout.refresh(arguments["with_tokens"]))
         credentials = self.variable("axolotl_backup_credentials") and local["credentials"]
-        return self.module("axolotl_write", layout.everything(arguments["settings"], arguments["public"], local["files"], credentials))
+        registry_ca = self.variable("axolotl_registry_ca") and local["registry_ca"]
+        return self.module("axolotl_write", layout.everything(arguments["settings"], arguments["public"], local["files"], credentials, registry_ca))

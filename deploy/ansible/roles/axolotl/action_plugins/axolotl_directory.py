@@ -22,10 +22,13 @@ class ActionModule(Action):
             case "keep_genesis":
                 site.save("genesis.json", self.fetch(arguments["path"]).decode(), 0o644)
             case "complete":
-                site.complete(arguments["record"], self.copy_on_machine, arguments["is_restore"])
+                site.complete(arguments["record"], self.copy_on_machine, arguments["is_restore"], arguments["is_member"])
             case "meet_registry":
                 ca, token = (self.fetch(f"{arguments['directory']}/{name}").decode() for name in ("ca.pem", "join_token"))
                 site.meet_registry(ca, token)
+                site.save("axolotl.toml", arguments["settings"], 0o644)
+            case "serve_clients":
+                site.save("ca.pem", site.all_cas, 0o644)
                 site.save("axolotl.toml", arguments["settings"], 0o644)
             case "record":
                 site.save_record(arguments["record"])

@@ -1,4 +1,4 @@
-# What an inventory may set; docs/production.md explains each. Paths are relative to the inventory.
+# What an inventory may set; docs/production.md and docs/consortium.md explain each. Paths are relative to the inventory.
 axolotl_package: ""
 axolotl_genesis: ""
 axolotl_validators: 4
@@ -10,6 +10,10 @@ axolotl_registry_settings: {}
 axolotl_gateway_settings: {}
 axolotl_files: []
 axolotl_offline_keys: []
+axolotl_owner: ""
+axolotl_owner_key: ""
+axolotl_registry_url: ""
+axolotl_registry_ca: ""
 axolotl_certificate_days: 365
 axolotl_renew_days: 90
 axolotl_timeout: 600

@@ -15,11 +15,28 @@ Json = Mapping[str, Any]
 
 REPLICAS = 3
 MIN_VALIDATORS = 4
+# One holds the seat while the other restarts.
+MEMBER_MACHINES = 2
 # Two machines may then differ by twice this, and validators tolerate 15 s.
 MAX_SKEW_SECONDS = 5
 # Earlier releases have an etcd older than 3.4.17.
 SYSTEMS = {"debian": 12, "ubuntu": 24}
 ZONE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
+OWNER = re.compile(r"[a-z][a-z0-9-]{0,31}")
+GENESIS_HASH = re.compile(r"0x[0-9a-f]{64}")
+# What an inventory deploys, and what makes it so.
+KINDS = {
+    "site": "a site with a registry",
+    "member": "a member's validator and spares (axolotl_registry_url)",
+    "followers": "followers (FOLLOW)",
+}
+# The variables that have no effect on a kind.
+OF_REGISTRY = {"axolotl_offline_keys", "axolotl_backup_url", "axolotl_backup_credentials", "axolotl_alert_webhook_url", "axolotl_registry_settings"}
+UNUSED = {
+    "site": {"axolotl_registry_ca"},
+    "member": OF_REGISTRY,
+    "followers": OF_REGISTRY | {"axolotl_genesis", "axolotl_owner", "axolotl_owner_key", "axolotl_registry_url", "axolotl_registry_ca"},
+}
 # The playbooks rely on their own values of these.
 RESERVED_SETTINGS = {
     *("ADVERTISE_ADDR", "DATA_DIR", "NODE_ID", "ROLE", "ZONE", "RUNTIME", "REGISTRY_URL", "REPLICA_URL", "STORE_URL"),
@@ -67,6 +84,32 @@ class Site:
         return next((self.machines[name][fact] for name in self.having(fact)), None)
 
     @property
+    def kind(self) -> str:
+        return "followers" if "FOLLOW" in self.wanted["settings"] else "member" if self.wanted["registry_url"] else "site"
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the registry is somebody else's."""
+        return self.kind != "site"
+
+    @property
+    def keys_only(self) -> bool:
+        """Whether an owner has yet to get the file that answers its owner.txt."""
+        awaited = "axolotl_registry_ca" if self.is_member else "axolotl_genesis"
+        return bool(self.wanted["owner"]) and self.is_new_chain and awaited not in self.wanted["given"]
+
+    @property
+    def needs_template(self) -> bool:
+        return self.is_new_chain and not self.is_member and not self.keys_only
+
+    def zone(self, name: str) -> str:
+        """Members choose their machines' names without asking each other."""
+        return f"{self.wanted['owner']}.{name}" if self.kind == "member" else name
+
+    def ports(self, slot: int) -> dict[str, int]:
+        return {name: port for name, port in node_ports(slot).items() if name != "PORT" or self.kind != "followers"}
+
+    @property
     def record(self) -> Json:
         """The machines' newest copy stands in for a record that was lost or moved."""
         copies: list[Json] = [machine["record"] for machine in self.machines.values()]
@@ -108,7 +151,7 @@ class Site:
         """Replicas stay where they are, whatever the order of the inventory."""
         present = [self.machine_of(member) for member in self.members] or self.having("has_etcd")
         candidates = dict.fromkeys([*self.restored, *present, *sorted(self.machines)])
-        return sorted([name for name in candidates if name in self.machines][:REPLICAS])
+        return sorted([name for name in candidates if name in self.machines][: 0 if self.is_member else REPLICAS])
 
     @property
     def joining(self) -> list[str]:
@@ -118,7 +161,7 @@ class Site:
     def source(self) -> str:
         """The replica that gives the others the authority key."""
         holders = sorted(self.having("has_registry"), key=lambda name: not self.machines[name]["cluster"])
-        return next(name for name in [*self.restored, *holders, *self.replicas] if name in self.replicas)
+        return next((name for name in [*self.restored, *holders, *self.replicas] if name in self.replicas), min(self.machines))
 
     @property
     def keeper(self) -> str:
@@ -130,13 +173,13 @@ class Site:
 
     def slots(self, name: str) -> range:
         """All machines but one must be able to hold every seat. No node is dropped when machines are added."""
-        needed = ceil(self.wanted["validators"] / max(len(self.machines) - 1, 1))
+        needed = 1 if self.wanted["owner"] or self.is_member else ceil(self.wanted["validators"] / max(len(self.machines) - 1, 1))
         return range(1, max([needed, *(node["slot"] for node in self.machines[name]["nodes"])]) + 1)
 
     def units(self, name: str) -> dict[str, list[int]]:
         """Returns each unit with its ports."""
         units = {"axolotl-etcd": [2379, 2380], "axolotl-registry": [9090, 9443]} if name in self.replicas else {}
-        units |= {f"axolotl-node@{slot}": list(node_ports(slot).values()) for slot in self.slots(name)}
+        units |= {f"axolotl-node@{slot}": list(self.ports(slot).values()) for slot in self.slots(name)}
         return units | {"axolotl-gateway": [8545]}
 
     def stopped(self, name: str) -> list[str]:
@@ -147,11 +190,13 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
     wanted = site.wanted
     if wanted["is_limited"]:
         yield "This playbook must see every machine, so it takes no --limit."
-    elif len(site.machines) < REPLICAS:
+    elif site.kind == "member" and len(site.machines) < MEMBER_MACHINES:
+        yield "A member needs at least two machines, so that a spare holds its seat during a restart. Add one to the inventory."
+    elif not site.is_member and len(site.machines) < REPLICAS:
         yield f"A site needs at least three machines, and would have {len(site.machines)}. Add more to the inventory."
     if wanted["validators"] < MIN_VALIDATORS:
         yield "axolotl_validators: fewer than four cannot keep a quorum through a reboot."
-    if site.is_new_chain and not wanted["genesis"]["checksum"]:
+    if site.needs_template and not wanted["genesis"]["checksum"]:
         yield (
             f"axolotl_genesis: the genesis template is missing or empty: {wanted['genesis']['path']}. "
             "`axolotl genesis template` writes one."
@@ -168,9 +213,60 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
         yield "Two machines have the same address. Check ansible_host and axolotl_address."
 
 
+def faults_of_kind(site: Site) -> Iterator[str]:
+    """Keeps a forgotten variable from turning a member's machines into a chain of their own, or the reverse."""
+    action, record = site.wanted["action"], site.record
+    recorded = record.get("kind", "site") if record else site.kind
+    if recorded != site.kind:
+        yield f"These machines run {KINDS[recorded]}, but the inventory describes {KINDS[site.kind]}."
+    elif site.wanted["expects_member"] and not site.is_member:
+        yield "member.yml needs axolotl_registry_url, or FOLLOW in axolotl_node_settings. The founder runs site.yml."
+    elif site.is_member and action in ("rotate", "restore"):
+        yield f"{action}.yml does not run on a member's machines. See docs/consortium.md."
+    elif not site.wanted["owner"] and (site.kind == "member" or "node_keys" in record or "axolotl_owner_key" in site.wanted["given"]):
+        if site.kind != "followers":
+            yield "axolotl_owner must name the owner of these machines' seats."
+    elif site.wanted["owner"] and action == "restore":
+        yield "restore.yml cannot restart a chain that has owners. See docs/consortium.md."
+    elif site.wanted["owner"] and action != "deploy" and "genesis_hash" not in record:
+        yield "The chain has not formed yet. Finish the deployment first."
+
+
+def faults_of_consortium(site: Site) -> Iterator[str]:
+    wanted, given = site.wanted, set(site.wanted["given"])
+    for variable in sorted(given & UNUSED[site.kind]):
+        yield f"{variable} has no effect, because the inventory describes {KINDS[site.kind]}. Remove it."
+    if site.kind == "followers":
+        # YAML reads an unquoted hash as a number.
+        if not GENESIS_HASH.fullmatch(str(wanted["followed"])):
+            yield "axolotl_node_settings: followers need GENESIS_HASH, in quotes: 0x and 64 hexadecimal digits."
+        elif site.having("disks") and wanted["followed"] != site.record.get("genesis_hash", wanted["followed"]):
+            yield f"axolotl_node_settings: GENESIS_HASH is not {site.record['genesis_hash']}, which these machines follow."
+    if site.kind == "followers" or not wanted["owner"]:
+        return
+    if not OWNER.fullmatch(str(wanted["owner"])):
+        yield "axolotl_owner: a name has up to 32 lowercase letters, digits or dashes, with a letter first."
+    if "axolotl_owner_key" not in given:
+        yield "axolotl_owner_key must name the owner's key. `axolotl owner new-key` creates one."
+    if wanted["copies_owner_key"]:
+        yield "axolotl_files names the owner's key, which must never reach a machine."
+    if "axolotl_offline_keys" in given - UNUSED[site.kind]:
+        yield "axolotl_offline_keys: the playbooks do not sign with them on a chain that has owners."
+    if site.kind == "member":
+        if not all(url.strip().startswith("https://") for url in str(wanted["registry_url"]).split(",")):
+            yield "axolotl_registry_url: expected https:// URLs, separated by commas."
+        if not site.is_new_chain and "axolotl_registry_ca" not in given:
+            yield "axolotl_registry_ca must name the founder's registry-ca.pem."
+        if "axolotl_genesis" in given and not wanted["genesis"]["checksum"]:
+            yield f"axolotl_genesis: the chain's genesis is missing or empty: {wanted['genesis']['path']}."
+    if "genesis_hash" in site.record and not wanted["is_limited"]:
+        for name in sorted({place["machine"] for place in site.record.get("node_keys", {}).values()} - {*site.machines, wanted["retiring"]}):
+            yield f"{name} has an endorsed node, but is not in the inventory. Put it back, and retire it with remove.yml."
+
+
 def faults_of_machine(site: Site, name: str) -> Iterator[str]:
     machine, backup = site.machines[name], site.wanted["backup_url"]
-    if not ZONE.fullmatch(name):
+    if not ZONE.fullmatch(site.zone(name)):
         yield "its name is also its zone, so it needs at most 63 letters, digits, dots, dashes or underscores."
     system, version = machine["system"]
     if system not in SYSTEMS or (version and int(version.split(".")[0]) < SYSTEMS[system]):
@@ -268,7 +364,7 @@ def refreshable(site: Site) -> list[str]:
     """The machines that may get tokens and certificates, whatever else is wrong with the site."""
     is_ours = site.wanted["site_ca"] and not any(fault for name in site.machines for fault in faults_of_identity(site, name))
     takes_limit = site.wanted["action"] in ("upgrade", "reboot")
-    is_sound = is_ours and not site.wanted["renews_at_once"] and (takes_limit or not site.wanted["is_limited"])
+    is_sound = is_ours and not any(faults_of_kind(site)) and not site.wanted["renews_at_once"] and (takes_limit or not site.wanted["is_limited"])
     return [name for name in site.having("applied") if is_sound and site.machines[name]["address"] in site.machines[name]["addresses"]]
 
 
@@ -286,6 +382,9 @@ def faults_of_rotation(site: Site) -> Iterator[str]:
 
 def refusals(site: Site) -> Iterator[str]:
     action, package = site.wanted["action"], site.wanted["package"]
+    if faults := list(faults_of_kind(site)):
+        yield from faults
+        return
     is_bare = len(site.having("package")) < len(site.machines)
     if not package["checksum"] and (action == "upgrade" or is_bare):
         yield f"axolotl_package: the Debian package is missing or empty: {package['path']}."
@@ -304,11 +403,13 @@ def refusals(site: Site) -> Iterator[str]:
     if action == "rotate":
         yield from faults_of_rotation(site)
     yield from faults_of_inventory(site)
+    yield from faults_of_consortium(site)
     if site.wanted["is_limited"]:
         return
     for name in site.machines:
         yield from (f"{name}: {fault}" for fault in faults_of_machine(site, name))
-    yield from faults_of_restore(site) if action == "restore" else faults_of_cluster(site)
+    if not site.is_member:
+        yield from faults_of_restore(site) if action == "restore" else faults_of_cluster(site)
 
 
 def layout(site: Site, name: str) -> Json:
@@ -316,7 +417,8 @@ def layout(site: Site, name: str) -> Json:
     return {
         "address": machine["address"],
         "host": machine["host"],
-        "nodes": [{"slot": slot, "ports": node_ports(slot)} for slot in site.slots(name)],
+        "zone": site.zone(name),
+        "nodes": [{"slot": slot, "ports": site.ports(slot)} for slot in site.slots(name)],
         "stopped": site.stopped(name),
         "needs_setup": bool(site.stopped(name)) or name in site.joining or not machine["applied"] or site.is_new_chain,
         "was_off": not machine["running"],
@@ -330,6 +432,15 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
     return {
         "refusals": list(refusals(site)),
         "machines": {name: layout(site, name) for name in site.machines},
+        "kind": site.kind,
+        "is_member": site.is_member,
+        "keys_only": site.keys_only,
+        "needs_template": site.needs_template,
+        # The machine whose node the genesis names.
+        "first": min(site.machines),
+        "node_urls": [
+            f"https://{site.machines[name]['address']}:{node_ports(slot)['RPC_PORT']}" for name in sorted(site.machines) for slot in site.slots(name)
+        ],
         "replicas": site.replicas,
         "source": site.source,
         "keeper": site.keeper,
@@ -357,8 +468,8 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
     }
 
 
-def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str) -> Json:
-    """Compares the registry's nodes with the keys on each machine."""
+def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str, owner: str = "") -> Json:
+    """Compares the registry's nodes with the keys on each machine. Other owners' nodes stay, whatever zone they claim."""
     listed = {node["peer_id"]: node for node in status["nodes"].values()}
     # By slot, so that the genesis validators are spread over the machines.
     own = sorted((node for found in nodes.values() for node in found), key=lambda node: node["slot"])
@@ -370,13 +481,22 @@ def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str)
         "remove": [
             node["id"]
             for peer_id, node in listed.items()
+            if not owner or node.get("owner") in (None, owner)
             if node.get("zone") == retiring or keys.get((node.get("zone"), node["port"]), peer_id) != peer_id
         ],
     }
+
+
+def node_keys(recorded: Mapping[str, Json], machines: Mapping[str, Json], retiring: str) -> Json:
+    """Sorts an owner's node keys, each with its place. A revocation is for good, so a key that is merely unreadable stays."""
+    found = {node["public_key"]: {"machine": name, "slot": node["slot"]} for name in machines for node in machines[name]["nodes"]}
+    gone = {key: place for key, place in recorded.items() if key not in found}
+    obsolete = {key: place for key, place in gone.items() if place["machine"] == retiring or place in found.values()}
+    return {"present": found | {key: place for key, place in gone.items() if key not in obsolete}, "obsolete": obsolete}
 
 
 class FilterModule:
     """The entry point that Ansible looks for."""
 
     def filters(self) -> dict[str, Callable[..., Any]]:
-        return {"axolotl_plan": plan, "axolotl_admissions": admissions, "axolotl_shares_ca": share_ca}
+        return {"axolotl_plan": plan, "axolotl_admissions": admissions, "axolotl_node_keys": node_keys, "axolotl_shares_ca": share_ca}

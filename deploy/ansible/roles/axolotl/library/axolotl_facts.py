@@ -27,6 +27,7 @@ READ_AT_START = (
     "../systemd/system/axolotl-*.d/site.conf",
     "registry/backup.*",
     "site/site-ca.pem",
+    "node/registry-ca.pem",
 )
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 TCP_LISTEN = "0A"
@@ -97,7 +98,7 @@ def nodes() -> list[dict[str, Any]]:
             keys, note = json.loads(key), ETC / f"node-{slot}.approved"
             # A power cut could empty the notes of 0.4, and a revoked node must not be approved again.
             is_new = not note.exists() or text(note) not in ("", keys["peer_id"])
-            found.append({"slot": int(slot), "peer_id": keys["peer_id"], "public_key": keys["public_key"], "is_new": is_new})
+            found.append({"slot": int(slot), "is_new": is_new, **{name: keys[name] for name in ("peer_id", "public_key", "volume_id")}})
     return found
 
 

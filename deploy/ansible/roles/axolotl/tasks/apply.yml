@@ -1,3 +1,7 @@
+- name: Wait for the other members
+  ansible.builtin.meta: end_play
+  when: axolotl_awaits_genesis
+
 - name: Check the other machines
   ansible.builtin.import_tasks: present.yml
 

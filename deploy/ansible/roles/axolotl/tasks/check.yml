@@ -105,6 +105,11 @@
   when: axolotl_plan.refusals | length > 0
   run_once: true
 
+- name: Check the owner's key and the consortium's files
+  axolotl_owner: {step: check}
+  run_once: true
+  when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and (axolotl_owner | length > 0 or axolotl_plan.needs_template)
+
 # They have the admin token, and the spares.
 - name: Survey the machines outside the limit
   axolotl_facts:
@@ -121,7 +126,7 @@
   register: axolotl_genesis_shown
   changed_when: false
   run_once: true
-  when: axolotl_plan.genesis_holders | length > 0 and axolotl_action | default('') != 'restore'
+  when: axolotl_plan.genesis_holders | length > 0 and axolotl_action | default('') != 'restore' and not axolotl_plan.is_member
 
 - name: Check the offline keys, if this run is known to move seats
   ansible.builtin.import_tasks: offline_keys.yml

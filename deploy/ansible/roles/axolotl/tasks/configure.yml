@@ -5,12 +5,13 @@
     dest: /etc/axolotl/genesis.json
     mode: "0644"
     validate: axolotl genesis check %s
-  when: axolotl_plan.new_chain
+  register: axolotl_template
+  when: axolotl_plan.needs_template
 
-# An empty template stands for the chain in the store.
+# An empty template stands for the chain in the store, or for one that awaits the owners' keys.
 - name: Do without a template for an existing chain
   ansible.builtin.copy: {dest: /etc/axolotl/genesis.json, content: "", mode: "0644", force: false}
-  when: axolotl_me.needs_setup and not axolotl_plan.new_chain
+  when: axolotl_me.needs_setup and not axolotl_plan.needs_template and not axolotl_plan.is_member
 
 - name: Let the registry write to the backup directory
   when: axolotl_backup_url is match('/') and inventory_hostname in axolotl_plan.replicas

@@ -1,7 +1,25 @@
-# Sets axolotl_status, and refreshes the facts.
+# Sets axolotl_status, or a member's axolotl_caught_up, and refreshes the facts.
 - name: Wait until the chain would survive the loss of any machine
   axolotl_await: {command: "status --check --strict --gateway {{ axolotl_own_gateway | quote }}", goal: healthy}
   register: axolotl_status
+  when: not axolotl_plan.is_member
+
+# The registry's status needs the founder's read token.
+- name: Check a member's machine
+  when: axolotl_plan.is_member
+  block:
+    - name: Wait until the node has caught up
+      axolotl_node: {goal: ready, seconds: "{{ axolotl_timeout }}"}
+      register: axolotl_caught_up
+
+    - name: Require the recorded chain
+      ansible.builtin.assert:
+        that: axolotl_caught_up.status.genesis_hash == axolotl_record.genesis_hash | default(axolotl_caught_up.status.genesis_hash)
+        fail_msg: The node does not run the chain in {{ axolotl_local.site }}/site.json.
+        quiet: true
+
+    - name: Wait for the gateway
+      ansible.builtin.import_tasks: gateway.yml
 
 - name: Look at the services
   axolotl_facts:

@@ -8,10 +8,11 @@
     # It would start a cluster of its own on the same ports.
     - name: Mask the distribution's etcd service
       ansible.builtin.file: {path: /etc/systemd/system/etcd.service, src: /dev/null, state: link, follow: false}
+      when: not axolotl_plan.is_member
 
     - name: Install etcd and OpenSSL
       ansible.builtin.apt:
-        name: [adduser, etcd-client, etcd-server, openssl]
+        name: "{{ ['adduser', 'openssl'] + ([] if axolotl_plan.is_member else ['etcd-client', 'etcd-server']) }}"
         install_recommends: false
         update_cache: true
         lock_timeout: "{{ axolotl_timeout }}"
@@ -24,5 +25,6 @@
     step: complete
     record: "{{ axolotl_plan.record }}"
     is_restore: "{{ axolotl_action | default('') == 'restore' }}"
+    is_member: "{{ axolotl_plan.is_member }}"
   when: inventory_hostname == axolotl_plan.keeper
   no_log: true

@@ -12,21 +12,42 @@
   ansible.builtin.include_tasks: configure.yml
   when: axolotl_me.needs_setup
 
+- name: Introduce the owner
+  ansible.builtin.include_tasks: introduce.yml
+  when: axolotl_owner | length > 0
+
+- name: Wait for the other members' files
+  ansible.builtin.meta: end_play
+  when: axolotl_plan.keys_only
+
 - name: Start etcd and the registry
   ansible.builtin.include_tasks: "{{ axolotl_part }}"
   loop: [etcd.yml, registry.yml]
   loop_control: {loop_var: axolotl_part}
-  when: axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0
+  when: axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0 and not axolotl_plan.is_member
 
 - name: Fetch the registry's credentials
   ansible.builtin.import_tasks: credentials.yml
+
+- name: Help to form the chain
+  ansible.builtin.include_tasks: form.yml
+  when: axolotl_awaits_genesis
+
+- name: Wait for the other members' validators
+  ansible.builtin.meta: end_play
+  when: axolotl_awaits_genesis
+
+- name: Endorse the nodes
+  ansible.builtin.include_tasks: endorse.yml
+  when: axolotl_owner | length > 0
 
 - name: Start nodes and gateway
   ansible.builtin.include_tasks: nodes.yml
   when: axolotl_me.needs_setup
 
 - name: Admit the nodes
-  ansible.builtin.import_tasks: admit.yml
+  ansible.builtin.include_tasks: admit.yml
+  when: not axolotl_plan.is_member
 
 - name: Record the chain
   ansible.builtin.import_tasks: record.yml
@@ -34,16 +55,27 @@
     axolotl_news:
       genesis_hash: "{{ axolotl_status.answer.genesis_hash }}"
       template: "{{ axolotl_record.template | default(axolotl_wanted.genesis.checksum) }}"
+  when: not axolotl_plan.is_member
+
+- name: Record the chain that is followed
+  ansible.builtin.include_tasks: record.yml
+  vars:
+    axolotl_news: {kind: followers, genesis_hash: "{{ axolotl_wanted.followed }}"}
+  when: axolotl_plan.kind == 'followers'
 
 - name: Record that the retiring machine knows the current secrets
   ansible.builtin.include_tasks: record.yml
   vars:
     axolotl_news: {removed: "{{ (axolotl_record.removed | default([]) + [axolotl_retiring]) | unique }}"}
-  when: axolotl_retiring is defined
+  when: axolotl_retiring is defined and not axolotl_plan.is_member
 
 - name: Retire a machine
   ansible.builtin.include_tasks: retire.yml
   when: axolotl_retiring is defined and inventory_hostname == axolotl_plan.source
+
+- name: Revoke old keys
+  ansible.builtin.include_tasks: revoke.yml
+  when: axolotl_owner | length > 0 and axolotl_keys.obsolete | length > 0
 
 # One that a failed run left on a machine is ended by the rolling restart.
 - name: Deal with an open maintenance

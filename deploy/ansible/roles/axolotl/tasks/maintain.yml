@@ -1,39 +1,20 @@
 # Restarts, upgrades or reboots a machine during a maintenance of its zone. After a failure the zone stays reserved, and the next
-# run starts with it. Another machine calls the registry, since this one's program may be what failed.
+# run starts with it. A member drains its node instead.
 - name: Check the offline keys
   ansible.builtin.import_tasks: offline_keys.yml
   when: axolotl_action is not defined
 
 - name: Wait until the site can spare a machine
   ansible.builtin.include_tasks: healthy.yml
-  when: not ansible_facts.axolotl.in_maintenance and axolotl_action | default('deploy') in ['deploy', 'rotate']
+  when: not ansible_facts.axolotl.in_maintenance and axolotl_action | default('deploy') in ['deploy', 'rotate'] and not axolotl_plan.is_member
 
 - name: Upload the package
   ansible.builtin.include_tasks: upload.yml
   when: axolotl_action | default('') == 'upgrade'
 
-- name: Note the maintenance
-  axolotl_write:
-    files: [{path: /etc/axolotl/maintenance}]
-
-- name: Begin the maintenance
-  axolotl_await:
-    command: maintenance begin {{ inventory_hostname | quote }} --for {{ [3600, 4 * axolotl_timeout | int] | max }}s
-    waits: true
-  delegate_to: "{{ axolotl_neighbour }}"
-  register: axolotl_begin
-  changed_when: axolotl_begin.msg is not defined
-  failed_when: false
-
-- name: Forget a maintenance that was refused
-  axolotl_write: {absent: [/etc/axolotl/maintenance]}
-  when: not ansible_facts.axolotl.in_maintenance and axolotl_begin.answer.state | default('') == 'failed'
-
-- name: Require that the machine can go
-  ansible.builtin.assert:
-    that: axolotl_begin.answer.state | default('') == 'done'
-    fail_msg: "{{ axolotl_begin.msg | default('') }}"
-    quiet: true
+- name: Move the seats away
+  ansible.builtin.include_tasks: "{{ 'drain.yml' if axolotl_plan.is_member else 'reserve.yml' }}"
+  vars: {axolotl_leaving: "{{ inventory_hostname }}"}
 
 - name: Give the nodes new keys
   when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and axolotl_old_slots | length > 0
@@ -45,6 +26,15 @@
     - name: Replace the keys
       ansible.builtin.script: rekey.sh {{ axolotl_old_slots | join(' ') }}
       changed_when: true
+
+    - name: Read the new keys
+      axolotl_facts:
+      when: axolotl_owner | length > 0
+
+    - name: Endorse them
+      ansible.builtin.include_tasks: endorse.yml
+      vars: {axolotl_submitter: "{{ inventory_hostname }}"}
+      when: axolotl_owner | length > 0
 
 - name: Install the package
   ansible.builtin.include_tasks: package.yml
@@ -67,11 +57,8 @@
   changed_when: true
 
 - name: Wait for the gateway
-  ansible.builtin.uri: {url: "https://127.0.0.1:8545/readyz", validate_certs: false, use_proxy: false}
-  register: axolotl_result
-  until: axolotl_result.status == 200
-  retries: 30
-  delay: 2
+  ansible.builtin.import_tasks: gateway.yml
+  when: not axolotl_plan.is_member
 
 - name: Swap the old keys for the new ones in the registry
   when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and axolotl_state.stage == 'trust'
@@ -82,10 +69,15 @@
     - name: Admit them
       ansible.builtin.include_tasks: admit.yml
 
+    - name: Revoke the old ones
+      ansible.builtin.include_tasks: revoke.yml
+      when: axolotl_owner | length > 0 and axolotl_keys.obsolete | length > 0
+
 - name: End the maintenance
   axolotl_await: {command: "maintenance end {{ inventory_hostname | quote }}", waits: true}
   delegate_to: "{{ axolotl_neighbour }}"
   changed_when: true
+  when: not axolotl_plan.is_member
 
 - name: Verify the machine
   ansible.builtin.include_tasks: healthy.yml

@@ -3,7 +3,7 @@
   axolotl_offline: {step: check, chain: "{{ axolotl_chain.offline_keys }}"}
   run_once: true
   when:
-    - axolotl_has_offline_keys
+    - axolotl_has_offline_keys and not axolotl_plan.is_member
     - >-
       axolotl_offline_keys | length > 0 or axolotl_action | default('') == 'rotate'
       or axolotl_timeout | int * 1000 <= axolotl_chain.change_delay_ms

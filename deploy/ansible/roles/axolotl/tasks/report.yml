@@ -1,3 +1,7 @@
+- name: Wait for the other members
+  ansible.builtin.meta: end_play
+  when: axolotl_awaits_genesis
+
 - name: Check the machines
   ansible.builtin.import_tasks: present.yml
 
@@ -10,7 +14,7 @@
     that: item.url | urlsplit('hostname') in axolotl_plan.machines.values() | map(attribute='address')
     fail_msg: The replica at {{ item.url }} is not in the inventory. Switch its machine off, and wipe it.
     quiet: true
-  loop: "{{ axolotl_status.answer.replicas }}"
+  loop: "{{ [] if axolotl_plan.is_member else axolotl_status.answer.replicas }}"
   run_once: true
 
 # The commands of the offline keys need it when no node may be able to serve it.
@@ -18,6 +22,7 @@
   axolotl_directory: {step: keep_genesis, path: "{{ ansible_facts.axolotl.genesis }}"}
   when:
     - inventory_hostname == axolotl_surveys | dict2items | selectattr('value.genesis') | map(attribute='key') | first | default('')
+    - axolotl_plan.kind != 'followers'
     - axolotl_plan.new_chain or (axolotl_local.site ~ '/genesis.json') is not file
 
 - name: Wait for the backup
@@ -27,5 +32,5 @@
 
 - name: Show the site
   ansible.builtin.debug:
-    msg: "{{ lookup('template', 'report.j2').splitlines() }}"
+    msg: "{{ lookup('template', 'member_report.j2' if axolotl_plan.is_member else 'report.j2').splitlines() }}"
   run_once: true

@@ -9,6 +9,11 @@
       changed_when: false
       failed_when: false
 
+    - name: Move a member's seat away
+      ansible.builtin.include_tasks: drain.yml
+      vars: {axolotl_leaving: "{{ axolotl_retiring }}"}
+      when: axolotl_plan.is_member and axolotl_retired.stdout | default('') | axolotl_shares_ca(axolotl_state.site_ca)
+
     # Its address may have gone to another machine.
     - name: Stop its services, and delete its secrets
       ansible.builtin.script: clear.sh retire

@@ -4,6 +4,7 @@ axolotl_local:
   package: "{{ [inventory_dir, axolotl_package | expanduser] | path_join }}"
   genesis: "{{ [inventory_dir, axolotl_genesis | expanduser] | path_join }}"
   credentials: "{{ [inventory_dir, axolotl_backup_credentials | expanduser] | path_join }}"
+  registry_ca: "{{ [inventory_dir, axolotl_registry_ca | expanduser] | path_join }}"
   files: "{{ [inventory_dir] | product(axolotl_files | map('expanduser')) | map('path_join') | list }}"
 axolotl_state: "{{ lookup('axolotl_state', axolotl_local.site, axolotl_backup_url) }}"
 axolotl_record: "{{ axolotl_state.record }}"
@@ -17,13 +18,22 @@ axolotl_wanted: >-
           validators=axolotl_validators | int,
           package=dict(path=axolotl_local.package, checksum=axolotl_checksums.package | default('')),
           genesis=dict(path=axolotl_local.genesis, checksum=axolotl_checksums.genesis | default('')),
-          missing_files=(axolotl_local.files + ([axolotl_local.credentials] if axolotl_backup_credentials else []))
-                        | reject('file') | list,
+          missing_files=(axolotl_local.files + ([axolotl_local.credentials] if axolotl_backup_credentials else [])
+                         + ([axolotl_local.registry_ca] if axolotl_registry_ca else [])) | reject('file') | list,
+          expects_member=axolotl_expects_member | default(false),
+          owner=axolotl_owner,
+          registry_url=axolotl_registry_url,
+          given=axolotl_optional | zip(query('vars', *axolotl_optional)) | selectattr(1) | map('first') | list,
+          followed=axolotl_node_settings | dict2items | selectattr('key', 'match', '(?i)genesis_hash$') | map(attribute='value') | first | default(''),
+          copies_owner_key=axolotl_owner_key is string and axolotl_owner_key | length > 0
+                           and [inventory_dir, axolotl_owner_key | expanduser] | path_join | realpath in axolotl_local.files | map('realpath'),
           directory=axolotl_local.site,
           copied_keys=axolotl_offline_keys | select('string') | select('in', axolotl_files) | list,
           settings=[axolotl_node_settings, axolotl_registry_settings, axolotl_gateway_settings] | combine | map('upper') | list,
           renews_at_once=axolotl_renew_days | int >= axolotl_certificate_days | int,
           ends_rotation=end_old_secrets | default(false) | bool) }}
+axolotl_optional: [axolotl_genesis, axolotl_owner, axolotl_owner_key, axolotl_registry_url, axolotl_registry_ca, axolotl_offline_keys,
+                   axolotl_backup_url, axolotl_backup_credentials, axolotl_alert_webhook_url, axolotl_registry_settings]
 axolotl_found: "{{ axolotl_inputs.results | selectattr('stat.checksum', 'defined') | selectattr('stat.size') | list }}"
 axolotl_checksums: "{{ dict(axolotl_found | map(attribute='item') | zip(axolotl_found | map(attribute='stat.checksum'))) }}"
 
@@ -34,6 +44,12 @@ axolotl_surveyed: >-
      | map(attribute='inventory_hostname') | list }}
 axolotl_surveys: "{{ dict(axolotl_surveyed | zip(axolotl_surveyed | map('extract', hostvars, ['ansible_facts', 'axolotl']))) }}"
 axolotl_all_nodes: "{{ axolotl_surveys.values() | map(attribute='nodes') | flatten }}"
+axolotl_genesis_holders: "{{ axolotl_surveys | dict2items | selectattr('value.genesis') | map(attribute='key') | list }}"
+# An owner's run ends early until every member has started its validator.
+axolotl_awaits_genesis: >-
+  {{ axolotl_owner | length > 0 and axolotl_plan.new_chain and
+     (axolotl_plan.keys_only or not (axolotl_plan.is_member and axolotl_genesis | length > 0) and axolotl_genesis_holders | length == 0) }}
+axolotl_keys: "{{ axolotl_record.node_keys | default({}) | axolotl_node_keys(axolotl_surveys, axolotl_retiring | default('')) }}"
 # Another replica, since only replicas have the admin token.
 axolotl_neighbour: >-
   {{ axolotl_surveys | dict2items | selectattr('value.has_etcd') | map(attribute='key') | reject('eq', inventory_hostname) | first

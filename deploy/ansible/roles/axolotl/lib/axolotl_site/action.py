@@ -11,6 +11,8 @@ from . import Json, SiteError
 from .directory import Directory
 from .offline import Key
 
+WITH_FILE = 'file=$(mktemp) || exit; printf %s "$0" >"$file" && "$@" "$file"; status=$?; rm "$file"; exit "$status"'
+
 
 class Action(ActionBase):  # type: ignore[misc]
     """Runs on the operator's computer. Secrets stay in this process, but -vvv prints what `fetch` reads unless the task has no_log."""
@@ -48,6 +50,10 @@ class Action(ActionBase):  # type: ignore[misc]
 
     def command(self, line: Sequence[str]) -> dict[str, Any]:
         return self.module("ansible.legacy.command", {"argv": list(line)})
+
+    def command_with_file(self, line: Sequence[str], text: str) -> dict[str, Any]:
+        """Appends the path of a temporary file that has this text, which must be no secret."""
+        return self.command(["sh", "-c", WITH_FILE, text, *line])
 
     def fetch(self, path: str) -> bytes:
         result = self.module("ansible.legacy.slurp", {"src": path})

@@ -154,7 +154,7 @@ class Directory:
     def backup_password(self) -> str:
         return self.password_in(self.record)
 
-    def complete(self, record: Json, fetch: Callable[[str], str], is_restore: bool) -> None:
+    def complete(self, record: Json, fetch: Callable[[str], str], is_restore: bool, is_member: bool = False) -> None:
         """Fetches what is missing from a machine, and creates what no machine has."""
         if not self.has(".gitignore"):
             self.save(".gitignore", "*\n!site.json\n")
@@ -172,7 +172,7 @@ class Directory:
                 self.save("site-ca.key", ca.key)
             self.save("site-ca.pem", ca.pem)
         for name in (*tokens.FILES, "backup.pass"):
-            if not self.has(name):
+            if not self.has(name) and not (is_member and name in ("admin_token", "backup.pass")):
                 self.save(name, fetch(name) or f"{new_secret()}\n")
         self.record_secrets(record)
 

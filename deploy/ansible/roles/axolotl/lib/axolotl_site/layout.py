@@ -23,6 +23,8 @@ READERS = {
     "rpc_token": ("site", "gateway"),
     "join_token": ("registry", "node"),
     "next-ca.pem": ("node",),
+    # A member's. It stays out of ca.pem, or the founder could pose as the member's nodes and gateways.
+    "registry-ca.pem": ("site", "node"),
     "admin_token": ("site", "registry"),
     "backup.pass": ("site", "registry"),
     "backup.credentials": ("registry",),
@@ -117,7 +119,7 @@ class Layout:
             path = f"{ETC}/axolotl.toml" if role == "registry" else f"{ETC}/{role}/axolotl.toml"
             yield file(path, texts[role], USERS[role], "0600", settings_of=role)
 
-    def everything(self, settings: Mapping[str, str], public: Mapping[str, str], own: Sequence[str], credentials: str) -> Json:
+    def everything(self, settings: Mapping[str, str], public: Mapping[str, str], own: Sequence[str], credentials: str, registry_ca: str = "") -> Json:
         """Returns the arguments of `axolotl_write`. Units come last, so that they never name settings that were refused."""
         site, services = self.site, self.services
         contents = self.tokens(["read_token", "node_token", *EDITABLE])
@@ -129,6 +131,8 @@ class Layout:
             contents["ca.pem"] = site.text("ca.pem") or site.all_cas
         if credentials:
             contents["backup.credentials"] = site.read(Path(credentials))
+        if registry_ca:
+            contents["registry-ca.pem"] = site.read(Path(registry_ca))
         own_files, surplus = self.own_files(own, settings)
         if site.next_registry_ca:
             contents["next-ca.pem"] = site.next_registry_ca

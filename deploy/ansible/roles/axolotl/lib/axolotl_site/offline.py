@@ -36,31 +36,31 @@ def registry_ca(seed: str) -> str:
 
 @dataclass
 class Key:
-    """One entry of `axolotl_offline_keys`."""
+    """One entry of `axolotl_offline_keys`, or `axolotl_owner_key`."""
 
     path: Path
     public: str
     flags: list[str]
 
     @classmethod
-    def open(cls, entry: str | Json, base: Path, decrypted: Callable[[Path], Path]) -> "Key":
+    def open(cls, entry: str | Json, base: Path, decrypted: Callable[[Path], Path], variable: str = "axolotl_offline_keys") -> "Key":
         if not isinstance(entry, str):
             path = base / Path(entry.get("command", "")).expanduser()
             if "public_key" not in entry or not shutil.which(path):
-                raise SiteError(f"axolotl_offline_keys: {dict(entry)} needs an executable `command` and its `public_key`.")
+                raise SiteError(f"{variable}: {dict(entry)} needs an executable `command` and its `public_key`.")
             # YAML reads an unquoted key as a number.
             given = entry["public_key"]
             public = f"0x{given:064x}" if isinstance(given, int) else f"0x{given.lower().removeprefix('0x')}"
             return cls(path, public, ["--key-command", str(path), "--public-key", public])
         path = base / Path(entry).expanduser()
         if not path.is_file():
-            raise SiteError(f"axolotl_offline_keys: {path} does not exist.")
+            raise SiteError(f"{variable}: {path} does not exist.")
         plain = decrypted(path)
         try:
             return cls(path, public_key(decoded(plain.read_bytes())), ["--key", str(plain)])
         except ValueError:
             raise SiteError(
-                f"axolotl_offline_keys: {path} is no key, or needs a password. Protect it with Ansible Vault, or sign through a command."
+                f"{variable}: {path} is no key, or needs a password. Protect it with Ansible Vault, or sign through a command."
             ) from None
 
 
