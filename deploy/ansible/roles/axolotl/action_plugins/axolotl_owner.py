@@ -9,7 +9,6 @@ sys.path.append(str(Path(__file__).parents[1] / "lib"))
 
 from axolotl_site import Json, SiteError, owners
 from axolotl_site.action import Action
-from axolotl_site.directory import decoded
 from axolotl_site.offline import Key
 
 
@@ -35,7 +34,7 @@ class ActionModule(Action):
         return Key.open(self.variable("axolotl_owner_key"), Path(self.variables["inventory_dir"]), self.decrypted, "axolotl_owner_key")
 
     def read(self, name: str) -> str:
-        return decoded(self.site.read(Path(self.local[name])))
+        return self.site.read(Path(self.local[name])).decode("utf-8-sig", errors="replace")
 
     def introduction(self) -> str:
         nodes = self.variable("axolotl_surveys")[self.plan["first"]]["nodes"]

@@ -27,14 +27,15 @@
       ansible.builtin.script: rekey.sh {{ axolotl_old_slots | join(' ') }}
       changed_when: true
 
+- name: Let the new keys take the owner's seats
+  when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and axolotl_state.stage == 'trust' and axolotl_owner | length > 0
+  block:
     - name: Read the new keys
       axolotl_facts:
-      when: axolotl_owner | length > 0
 
     - name: Endorse them
       ansible.builtin.include_tasks: endorse.yml
       vars: {axolotl_submitter: "{{ inventory_hostname }}"}
-      when: axolotl_owner | length > 0
 
 - name: Install the package
   ansible.builtin.include_tasks: package.yml

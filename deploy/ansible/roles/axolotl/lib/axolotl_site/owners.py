@@ -16,17 +16,17 @@ def introduction(name: str, key: str, validator: str) -> str:
     return f"--owner {name},{key},{validator}\n"
 
 
-def section(genesis: str) -> Json:
-    """Returns our part of a genesis or template. The program reports a malformed one."""
+def named_in(template: str) -> list[Json]:
+    """Returns a template's owners. The program reports a malformed one, and most large ones need not be parsed."""
     try:
-        return dict(json.loads(genesis)["axolotl"])
+        return list(json.loads(template)["axolotl"]["owners"]) if '"owners"' in template else []
     except (KeyError, TypeError, ValueError):
-        return {}
+        return []
 
 
 def check_template(template: str, own: str) -> None:
     """Raises SiteError if the registry would wait for ever. `own` is the site's introduction, or empty if it has no owner."""
-    owners = section(template).get("owners", [])
+    owners = named_in(template)
     if owners and not own:
         raise SiteError("axolotl_genesis: the template names owners, so set axolotl_owner and axolotl_owner_key (docs/consortium.md).")
     if own and own not in [introduction(one.get("name"), one.get("key"), ",".join(one.get("validators", []))) for one in owners]:
