@@ -5,7 +5,11 @@ use axolotl_common::{
     registry_api::{BackupSource, NodeState},
 };
 
-use crate::{Now, kernel::state::State, types::node::NodeRecord};
+use crate::{
+    Now,
+    kernel::state::State,
+    types::{node::NodeRecord, rights::Standing},
+};
 
 /// Returns the node with this label, if the registry may call its address: that of a stranger may lead anywhere.
 fn callable<'a>(state: &'a State, label: &NodeId) -> Option<&'a NodeRecord> {
@@ -24,8 +28,17 @@ pub(crate) fn endpoint(state: &State, label: &NodeId) -> Option<(PublicKey, Vec<
     Some((record.public_key, urls))
 }
 
+/// Whether only an owner vouches for a node. Another organisation may then run it, behind a firewall and a CA of its own.
+fn is_foreign(state: &State, label: &NodeId) -> bool {
+    let node = state.nodes.all().get(label);
+    state.membership.ownership().is_some()
+        && node.is_some_and(|node| {
+            node.record.standing != Standing::Approved && node.record.instance.is_none()
+        })
+}
+
 /// Returns the nodes that are at the head, those first whose work the chain misses least: nodes without a seat, then
-/// followers, then the leader. Nodes that are behind count only if all are.
+/// followers, then the leader. Other organisations' nodes come last. Nodes that are behind count only if all are.
 pub(crate) fn sources(state: &State, now: Now) -> Vec<BackupSource> {
     let source = |label: NodeId| {
         let key = &callable(state, &label)?.public_key;
@@ -57,7 +70,10 @@ pub(crate) fn sources(state: &State, now: Now) -> Vec<BackupSource> {
         sources.retain(is_caught_up);
     }
     let leader = state.conduct.leader();
-    sources.sort_by_key(|source| (source.is_validator, leader == Some(&source.node)));
+    sources.sort_by_key(|source| {
+        let leads = leader == Some(&source.node);
+        (is_foreign(state, &source.node), source.is_validator, leads)
+    });
     sources
 }
 
