@@ -26,6 +26,7 @@
 //! | `rotate` | after `remove.yml` and both runs of `rotate.yml`, a copy of the removed disk opens nothing |
 //! | `two-lost` | `site.yml` refuses; `restore.yml` keeps the blocks that only the survivor has |
 //! | `all-lost` | `site.yml` refuses; `restore.yml` brings back what the archive held |
+//! | `consortium` | docs/consortium.md with four inventories, on machines of its own: `tests/machines/consortium.py` |
 
 mod bed;
 mod by_hand;
@@ -45,9 +46,11 @@ use std::{
 };
 
 use anyhow::Context;
-use axolotl_tests::{soak, wait};
+use axolotl_tests::{binaries, python, soak, wait};
+use tokio::process::Command;
 
 use self::{bed::Bed, operations::Operations, site::Site};
+use super::package_on_debian::release;
 
 /// Needs bare machines and leaves them bare, so it runs first.
 const REFUSALS: &str = "refusals";
@@ -56,12 +59,15 @@ const BY_HAND: &str = "by-hand";
 /// These deploy sites of their own.
 const FROM_0_4: &str = "from-0.4";
 const SIGNER: &str = "signer";
+/// A test of its own.
+const CONSORTIUM: &str = "consortium";
+const CONSORTIUM_TIMEOUT: Duration = Duration::from_secs(3600);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
-    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, SIGNER];
+    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, SIGNER, CONSORTIUM];
     all.extend(operations::STAGES);
     let find = |name: &str| {
         let known = all.iter().copied().find(|stage| *stage == name);
@@ -123,7 +129,26 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
 #[tokio::test]
 async fn one_inventory_and_one_command_deploy_a_chain() -> anyhow::Result<()> {
     let stages = stages()?;
+    if stages == [CONSORTIUM] {
+        return Ok(());
+    }
     let bed = Bed::up().await?;
     let done = Box::pin(deploy_and_operate(&bed, &stages)).await;
     bed.finish(done).await
+}
+
+#[tokio::test]
+async fn four_inventories_form_a_chain() -> anyhow::Result<()> {
+    if !stages()?.contains(&CONSORTIUM) {
+        return Ok(());
+    }
+    let dist = tempfile::tempdir()?;
+    release(dist.path()).await?;
+    let script = r#"PATH=$1:$PATH; exec python3 -B tests/machines/consortium.py "$2"/*.deb"#;
+    let mut run = Command::new("sh");
+    run.args(["-ec", script, "sh"])
+        .arg(binaries::directory()?)
+        .arg(dist.path())
+        .current_dir(binaries::repository());
+    python::run("consortium.py", &mut run, CONSORTIUM_TIMEOUT).await
 }

@@ -1,5 +1,5 @@
-//! docs/consortium.md as it stands, each node on a machine of its own. The owners change a parameter, their spares join by state
-//! sync, and then validators and the registry fail.
+//! docs/consortium-by-hand.md as it stands, each node on a machine of its own. The owners change a parameter, their spares join by
+//! state sync, and then validators and the registry fail.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{
     receipt_proofs::{assumes, prove},
 };
 
-const PAGE: &str = "docs/consortium.md";
+const PAGE: &str = "docs/consortium-by-hand.md";
 /// Timeout for a change of the validators, a recovery included.
 const CHANGED: Duration = Duration::from_secs(120);
 /// The registry's machine.
