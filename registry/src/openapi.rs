@@ -164,7 +164,9 @@ pub fn head() -> utoipa::openapi::OpenApi {
 pub fn complete(mut document: utoipa::openapi::OpenApi) -> utoipa::openapi::OpenApi {
     for item in document.paths.paths.values_mut() {
         let reading = item.get.iter_mut().map(|call| (call, Of::Every));
-        let sending = item.post.iter_mut().chain(&mut item.delete);
+        let sending = [&mut item.post, &mut item.put, &mut item.delete]
+            .into_iter()
+            .flatten();
         let sending = sending.map(|call| match call.request_body {
             Some(_) => (call, Of::Document),
             None => (call, Of::Sending),
