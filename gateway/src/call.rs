@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alloy_consensus::{Transaction as _, TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
-use alloy_primitives::{Address, B256, Bytes as Data};
+use alloy_primitives::{Address, B256, Bytes as Data, keccak256};
 use axolotl_common::json;
 use axolotl_jsonrpc::{
     envelope::{self, Body},
@@ -75,6 +75,8 @@ pub(crate) enum Kind {
     Subscribe,
     /// `eth_unsubscribe`.
     Unsubscribe,
+    /// A request of the follower whose name has this hash.
+    Sync(B256),
 }
 
 /// One call of a client.
@@ -205,6 +207,7 @@ impl Kind {
             Routing::Subscribe => Self::Subscribe,
             Routing::Unsubscribe => Self::Unsubscribe,
             Routing::Signer => Self::Accounts,
+            Routing::Sync => Self::Sync(keccak256(param::<&str>(params, 1).unwrap_or_default())),
         })
     }
 

@@ -207,17 +207,27 @@ impl Gateway {
     pub(crate) async fn answer(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
         self.relay.metrics.requests.inc();
         let began = Instant::now();
-        let mut reply = self.answer_body(body, caller, seen).await;
+        let calls = Calls::read(&body);
+        // A follower's call waits for the next block, which would pass for a slow answer.
+        let is_timed = !matches!(&calls, Calls::One(call) if matches!(call.kind, Kind::Sync(_)));
+        let mut reply = self.answer_calls(&body, calls, caller, seen).await;
         if reply.head.is_none() && reply.status.is_success() {
             // The gateway made this answer, from reads of its own.
             reply.head = Some(self.newest(Some(seen))).filter(|head| *head != HeadMark::default());
         }
-        self.relay.metrics.answered(began.elapsed());
+        if is_timed {
+            self.relay.metrics.answered(began.elapsed());
+        }
         reply
     }
 
-    async fn answer_body(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
-        let mut calls = Calls::read(&body);
+    async fn answer_calls(
+        &self,
+        body: &Bytes,
+        mut calls: Calls,
+        caller: Caller,
+        seen: HeadMark,
+    ) -> Reply {
         for call in calls.as_mut_slice() {
             if !matches!(call.kind, Kind::Invalid(_)) {
                 caller
@@ -238,7 +248,7 @@ impl Gateway {
             Calls::Unreadable if !(self.access.methods.is_all() && caller.grant.allows_all()) => {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
             }
-            Calls::Unreadable => self.relay.relay(&body, &Route::Read, &seen).await,
+            Calls::Unreadable => self.relay.relay(body, &Route::Read, &seen).await,
             Calls::One(call) => self.answer_one(&call, &caller, seen).await,
             Calls::Batch(calls) => {
                 let is_recent =
@@ -252,7 +262,7 @@ impl Gateway {
                 };
                 if calls.iter().all(is_plain) {
                     let ids = calls.into_iter().filter_map(|call| call.id).collect();
-                    let reply = self.relay.relay(&body, &Route::Batch, &seen).await;
+                    let reply = self.relay.relay(body, &Route::Batch, &seen).await;
                     return reply.addressed_to_all(ids);
                 }
                 if calls.iter().all(|call| call.id.is_none()) {
@@ -389,6 +399,7 @@ impl Gateway {
             Kind::Read | Kind::History => Route::Read,
             Kind::ByAddress => Route::ByAddress,
             Kind::Once => Route::Once,
+            Kind::Sync(follower) => Route::Follower(*follower),
             Kind::NextNonce(account) => Route::NextNonce(*account),
             Kind::OfAccount(account) => Route::Account(*account),
             Kind::Pool => node_of(relay.sent().last_sender(Instant::now())),

@@ -351,6 +351,22 @@ impl Nodes {
         nodes
     }
 
+    /// Returns the nodes in an order that is stable for one follower: observers first, which spares the validators.
+    pub(crate) fn for_follower(&self, follower: &impl Hash) -> Vec<Arc<Node>> {
+        let mut nodes = self.callable();
+        nodes.sort_by_cached_key(|node| {
+            let mut hasher = DefaultHasher::new();
+            (follower, &node.place.name).hash(&mut hasher);
+            (
+                !node.is_ready(),
+                !node.holds_all(),
+                !node.place.is_observer,
+                hasher.finish(),
+            )
+        });
+        nodes
+    }
+
     /// Returns how many nodes can be called.
     pub(crate) fn count(&self) -> usize {
         self.callable().len()

@@ -9,11 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use alloy_primitives::Address;
+use alloy_primitives::{Address, B256};
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     merged::DEFERRED,
-    reasons::{BLOCK_NOT_HELD, FULL, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD},
+    reasons::{
+        BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED, FULL, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE,
+        STATE_NOT_HELD,
+    },
 };
 use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
@@ -56,6 +59,8 @@ pub(crate) enum Route {
     ByAddress,
     /// Those that have synced their pool first.
     Pool,
+    /// The node of this follower, then others.
+    Follower(B256),
     /// Any, but only one.
     Once,
     /// The node of this account, then others: a question about its pending transactions.
@@ -156,6 +161,7 @@ impl Relay {
                 }
                 Route::ByAddress => self.nodes.for_histories(seen),
                 Route::Pool => self.nodes.for_pool(seen),
+                Route::Follower(follower) => self.nodes.for_follower(follower),
                 Route::Batch => self.nodes.for_batches(seen),
                 Route::Account(account)
                 | Route::NextNonce(account)
@@ -492,9 +498,12 @@ fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
         Route::ByAddress | Route::Batch => {
             has_more_pool || (node.holds_all() && !other.holds_all())
         }
-        Route::Read | Route::CheapRead | Route::Validate | Route::Once | Route::Send { .. } => {
-            false
-        }
+        Route::Read
+        | Route::CheapRead
+        | Route::Validate
+        | Route::Follower(_)
+        | Route::Once
+        | Route::Send { .. } => false,
     }
 }
 
@@ -512,6 +521,7 @@ pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
 fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
     let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
+        Route::Follower(_) => &[BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED],
         Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
         Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) | Route::NextNonce(_) => {
             &[BLOCK_NOT_HELD, STATE_NOT_HELD]

@@ -6,7 +6,7 @@ mod reference;
 use std::{fmt, sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Height,
+    Epoch, Height,
     registry_api::{CatchUp, NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
@@ -44,6 +44,15 @@ pub enum Readiness {
 }
 
 impl Readiness {
+    /// Returns whether the chain is known to have blocks that the node lacks.
+    pub(crate) fn lacks_blocks(&self) -> bool {
+        use Starting::{AbandonedTimeline, CopyingState, FetchingBlocks};
+        matches!(
+            self,
+            Self::Starting(CopyingState { .. } | FetchingBlocks { .. } | AbandonedTimeline { .. })
+        )
+    }
+
     /// Whether the node has the newest blocks and reaches a quorum.
     pub(crate) fn has_caught_up(&self) -> bool {
         matches!(self, Self::Ready | Self::Starting(Starting::SyncingPool))
@@ -57,7 +66,7 @@ impl Readiness {
 pub enum Starting {
     /// The process has just started.
     JustStarted,
-    /// The registry has not formed the genesis, or does not answer.
+    /// The registry has not formed the genesis, or does not answer; or no upstream gives it.
     AwaitingGenesis {
         /// The registry's answer, for people.
         registry: String,
@@ -101,6 +110,27 @@ pub enum Starting {
         /// Size of a quorum.
         quorum: usize,
     },
+    /// No upstream of this follower answers properly.
+    NoUpstream {
+        /// The cause for each, for people.
+        upstreams: Vec<String>,
+    },
+    /// This follower gets no new blocks.
+    Stale {
+        /// Height of the head.
+        height: Height,
+        /// Its age.
+        seconds: u64,
+    },
+    /// The chain was restarted or recovered by force below this follower's head.
+    AbandonedTimeline {
+        /// The epoch that began then.
+        epoch: Epoch,
+        /// The block that it continues.
+        base: Height,
+        /// Height of this node's head.
+        height: Height,
+    },
 }
 
 impl fmt::Display for Starting {
@@ -126,6 +156,23 @@ impl fmt::Display for Starting {
             } => write!(
                 f,
                 "{reached} of {validators} validators reachable, {quorum} required"
+            ),
+            Self::NoUpstream { upstreams } => {
+                write!(f, "no usable upstream: {}", upstreams.join("; "))
+            }
+            Self::Stale { height, seconds } => write!(
+                f,
+                "no new block since block {height}, {seconds} s ago: the chain is halted, every upstream has stalled, or this \
+                 machine's clock is wrong"
+            ),
+            Self::AbandonedTimeline {
+                epoch,
+                base,
+                height,
+            } => write!(
+                f,
+                "the chain continues from block {base} with epoch {epoch}, without this node's blocks up to {height}; stop this \
+                 node, move its data directory away and keep it, and start again"
             ),
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod checks;
 
+mod follow;
 mod history;
 
 mod memory;
@@ -35,6 +36,7 @@ use axolotl_settings::{
 use axolotl_storage::DataDir;
 use clap::{ArgAction, Args};
 
+pub use follow::{FollowSettings, UpstreamUrl};
 pub use history::{Lookups, Retention};
 
 pub use traces::TraceSettings;
@@ -43,6 +45,7 @@ use history::{BlocksKept, StateKept};
 
 /// Bounds of intervals and timeouts.
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
+const FOLLOWER_LABEL: &str = "follower";
 const SYNC_MODES: [(&str, SyncMode); 3] = [
     ("auto", SyncMode::Auto),
     ("full", SyncMode::Full),
@@ -97,6 +100,8 @@ pub struct NodeArgs {
     /// Registry URL, or those of its replicas, comma-separated; if unset, the node runs standalone from GENESIS_FILE and BOOTSTRAP_PEERS.
     #[arg(long, env = "REGISTRY_URL", value_parser = checks::registry_url, add = Managed::PerNode)]
     registry_url: Option<String>,
+    #[command(flatten)]
+    follow: follow::FollowArgs,
     /// Discover admitted peers through the registry: `true` or `false`.
     #[arg(long, env = "AUTO_DISCOVER", default_value = "true", action = ArgAction::Set)]
     #[arg(value_parser = value::boolean())]
@@ -163,8 +168,8 @@ pub struct NodeArgs {
     /// `all` (archive node). The minimum is 128 blocks. If unset, `30m`, or a day on a development chain.
     #[arg(long, env = "STATE_HISTORY")]
     state_history: Option<StateKept>,
-    /// Index transactions by address, for explorers: `true` or `false`; if unset, observers and the nodes of a development
-    /// chain do. If enabled later, indexing starts at the current block.
+    /// Index transactions by address, for explorers: `true` or `false`; if unset, observers, followers and the nodes of a
+    /// development chain do. If enabled later, indexing starts at the current block.
     #[arg(long, env = "ADDRESS_INDEX", value_parser = value::boolean())]
     address_index: Option<bool>,
     /// Memory that the node plans for, such as `2g`; caches of a large state use what exceeds 320 MiB. If unset, the limit
@@ -245,6 +250,10 @@ pub struct Config {
     pub zone: Option<Zone>,
     /// The registry, if any.
     pub registry: Option<RegistrySettings>,
+    /// The upstreams, if this node is a follower.
+    pub follow: Option<FollowSettings>,
+    /// Whether followers may sync from this node; `None`: if the chain is for development.
+    pub serves_followers: Option<bool>,
     /// Peers to dial at start.
     pub bootstrap_peers: Vec<String>,
     /// Genesis document.
@@ -294,15 +303,17 @@ impl NodeArgs {
             .genesis_file
             .clone()
             .filter(|file| file.exists() || !has_genesis);
-        if self.registry_url.is_none() {
+        if self.follow.is_follower() {
+            self.check_follower(file.is_some() || has_genesis, faults);
+        } else if self.registry_url.is_none() {
             if self.node_id.is_none() && !self.data_dir.join("label").exists() {
                 faults.conflict(
-                    &["NODE_ID", "REGISTRY_URL"],
+                    &["NODE_ID", "REGISTRY_URL", "FOLLOW"],
                     "NODE_ID is not set, and is required without REGISTRY_URL",
                 );
             }
             if file.is_none() && !has_genesis {
-                faults.conflict(&["REGISTRY_URL"], "GENESIS_FILE is not set, and neither is REGISTRY_URL: the node would have no genesis");
+                faults.conflict(&["REGISTRY_URL", "FOLLOW"], "GENESIS_FILE is not set, and neither is REGISTRY_URL: the node would have no genesis");
             }
         }
         if let Some(hash) = self.genesis_hash {
@@ -314,6 +325,41 @@ impl NodeArgs {
             checks::genesis_file(file, self.genesis_hash)
         });
         file
+    }
+
+    /// Checks that a follower can tell its chain from any other, and has no setting of a peer.
+    fn check_follower(&self, has_genesis: bool, faults: &mut Faults) {
+        if !has_genesis && self.genesis_hash.is_none() && self.trusted_block.is_none() {
+            faults.conflict(
+                &["FOLLOW", "GENESIS_HASH"],
+                "FOLLOW needs GENESIS_HASH, or an upstream could give this node any chain; the chain's operator gets it from \
+                 `axolotl genesis show`",
+            );
+        }
+        for (name, is_set, remedy) in [
+            (
+                "REGISTRY_URL",
+                self.registry_url.is_some(),
+                "a follower has no registry",
+            ),
+            (
+                "BOOTSTRAP_PEERS",
+                !self.bootstrap_peers.is_empty(),
+                "a follower has no peers",
+            ),
+            (
+                "DATA_BUDGET",
+                self.data_budget.is_some(),
+                "a budget needs the registry's permits, so use HISTORY_BLOCKS",
+            ),
+        ] {
+            if is_set {
+                faults.conflict(
+                    &["FOLLOW", name],
+                    format!("FOLLOW and {name} are both set; {remedy}"),
+                );
+            }
+        }
     }
 }
 
@@ -338,8 +384,18 @@ impl Service for NodeArgs {
             self.bind_addr,
             self.state_history.map(|StateKept(kept)| kept),
         );
+        let is_follower = self.follow.is_follower();
+        // Only the hashes of all blocks below a trusted one prove a genesis that came from an upstream.
+        let is_unproven = is_follower
+            && self.trusted_block.is_some()
+            && self.genesis_hash.is_none()
+            && genesis_file.is_none();
+        let default_label =
+            || is_follower.then(|| FOLLOWER_LABEL.parse().expect("it is a valid label"));
         Some(Config {
-            node_id: self.node_id,
+            serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
+            follow: self.follow.settings(faults),
+            node_id: self.node_id.or_else(default_label),
             is_leader: self.is_leader,
             p2p: SocketAddr::new(bind, self.port),
             http: SocketAddr::new(bind, self.http_port),
@@ -380,6 +436,7 @@ impl Service for NodeArgs {
             scrub_interval: self.scrub_interval,
             backfill_rate: self.backfill_rate,
             sync: match (self.sync, state_history, self.history_blocks.0) {
+                _ if is_unproven => SyncMode::Full,
                 // State sync would leave an archive without the earlier states.
                 (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,
                 (mode, ..) => mode,
@@ -390,7 +447,7 @@ impl Service for NodeArgs {
                 state_history,
                 address_index: self
                     .address_index
-                    .or((self.role == Role::Observer).then_some(true)),
+                    .or((self.role == Role::Observer || is_follower).then_some(true)),
             },
             memory_budget: self.memory_budget.unwrap_or_else(memory::default_budget),
             mempool_max_transactions: self.mempool_max_transactions,

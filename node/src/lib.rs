@@ -8,6 +8,7 @@
 //! | `axolotl_txpool`, `axolotl_chain` | none: handles with locks | pool; logs and state |
 //! | `axolotl_rpc`, [`admin`] | threads `json-rpc` and `http`, one task a connection | filters of clients |
 //! | [`registry_link`] | tasks of `app` | calls to the registry, its directives |
+//! | `follow` | on a follower, one task for each upstream | which upstream brings the blocks |
 //! | `prune`, `scrub` | one task each | old blocks that may go, damaged ones that must come back |
 //! | `vote_paths` | one task | whether votes arrive between the validators |
 //! | `traces` | one task, by setting | spans on their way to a collector |
@@ -20,6 +21,7 @@ pub mod app;
 mod backfill;
 mod catch_up;
 pub mod config;
+mod follow;
 mod hang;
 mod history;
 pub mod metrics;

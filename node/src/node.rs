@@ -28,6 +28,7 @@ use tokio::sync::{Notify, watch};
 use crate::{
     admin::{Readiness, Starting},
     catch_up::Pace,
+    follow::{self, Follower},
     history::History,
     metrics::Sample,
     progress::BlockProgress,
@@ -75,6 +76,8 @@ pub(crate) struct Node {
     pub(crate) progress: watch::Sender<BlockProgress>,
     /// The certificate of JSON-RPC.
     pub(crate) certificate: Expiry,
+    /// The upstreams, if this node is a follower.
+    pub(crate) follower: Option<Arc<Follower>>,
 }
 
 impl Node {
@@ -100,7 +103,12 @@ impl Node {
         // would wait for ever behind a writer that waits for its release.
         let damaged_blocks = self.chain.damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
-        let syncing = self.sync.status().borrow().syncing;
+        let readiness = self.readiness();
+        let syncing = match self.follower {
+            // Any upstream can keep sync busy with a claim.
+            Some(_) => readiness.lacks_blocks() || self.chain.lacks_state(),
+            None => self.sync.status().borrow().syncing,
+        };
         let halted = self.progress.borrow().halted.clone();
         let hung = self.engine.is_hung().then_some(Unfitness::Hung);
         NodeSelfStatus {
@@ -140,8 +148,11 @@ impl Node {
             oldest_state: self.chain.oldest_state(),
             damaged_blocks,
             syncing,
-            ready: self.readiness() == Readiness::Ready,
-            peers: reachable.len(),
+            ready: readiness == Readiness::Ready,
+            peers: self
+                .follower
+                .as_deref()
+                .map_or(reachable.len(), Follower::usable),
             reachable,
             tx_pool_size: self.txpool.len(),
             last_commit_age_ms: engine
@@ -330,6 +341,9 @@ impl Node {
         let sync = self.sync.status();
         if self.engine.is_hung() {
             Readiness::Starting(Starting::Hung)
+        } else if let Some(follower) = &self.follower {
+            let halt = self.progress.borrow().halted.clone();
+            follow::readiness(follower, &self.chain, self.catching_up(), halt.as_deref())
         } else if sync.borrow().syncing {
             let (height, target) = (head.height(), sync.borrow().target);
             Readiness::Starting(match self.catching_up() {

@@ -116,6 +116,10 @@ impl Pruner {
     /// Returns the lowest height that a validator may still need; `None` while that is unknown.
     fn needed(&mut self) -> Option<Height> {
         let head = self.node.chain.head();
+        // No validator fetches from a follower.
+        if self.node.follower.is_some() {
+            return Some(head.height());
+        }
         let sets = [Some(&*head.validators), head.previous_validators.as_deref()];
         if self.node.history.budget().is_some() {
             self.heads.forget_replaced(&sets);

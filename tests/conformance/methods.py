@@ -127,7 +127,16 @@ SCHEMAS = {
     **named("ots_traceTransaction", many(record({
         "type": TEXT, "depth": COUNT, "value": one_of(QUANTITY, NULL), **named("from to", ADDRESS), **named("input output", DATA),
     }), minItems=1)),
+    **named("axolotl_sync", TEXT),
 }
+
+
+def schema_of(method, params):
+    """The form of an answer. A replay that was not asked for the state's changes has null in their place."""
+    if method.startswith("trace_replay") and "stateDiff" not in params[1]:
+        replayed = record(REPLAYED | {"transactionHash": HASH, "stateDiff": NULL})
+        return many(replayed) if method == "trace_replayBlockTransactions" else replayed
+    return SCHEMAS[method]
 
 
 def calls(chain):
@@ -158,6 +167,8 @@ def calls(chain):
         "web3_sha3": [["0x"], [WORD]],
         "axolotl_getCommitCertificate": [[], [heights[0]], Null(["0x0"])],
         "axolotl_approveChange": [[UNKNOWN, []]],
+        # The request for the summary of the genesis.
+        "axolotl_sync": [["Bg==", "conformance"]],
         "eth_getBalance": [[account, block] for account in accounts for block in at],
         "eth_getTransactionCount": [[account, block] for account in accounts for block in (*at, "pending")],
         "eth_getCode": [[account, block] for account in accounts for block in at],

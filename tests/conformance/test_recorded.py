@@ -12,7 +12,7 @@ import pytest
 
 from content import REASON, SLOT, STRANGER, UNKNOWN, WORD, content
 from definitions import fault
-from methods import SCHEMAS
+from methods import schema_of
 from node import ask, call, dev_account, number, receipt, sign
 
 ROOT = Path(__file__).parents[2]
@@ -53,7 +53,7 @@ def filled(value, known):
     return value
 
 
-def difference(method, answer, expected, members):
+def difference(method, params, answer, expected, members):
     """What a tool would stumble over."""
     if expected == "error":
         error = answer.get("error", {})
@@ -63,7 +63,7 @@ def difference(method, answer, expected, members):
     if "error" in answer:
         return str(answer["error"])
     result = answer["result"]
-    wrong = fault({"type": "null"} if expected == "null" else SCHEMAS[method], result)
+    wrong = fault({"type": "null"} if expected == "null" else schema_of(method, params), result)
     if wrong or expected not in members:
         return wrong
     if not result:
@@ -81,7 +81,7 @@ def test_tools_are_answered(file):
         if (method, expected) == ("eth_getFilterChanges", "log"):
             receipt(call("eth_sendRawTransaction", signed(chain.emitter, WORD)))
         answer = ask(method, *filled(params, known))
-        wrong = difference(method, answer, expected, recorded["members"])
+        wrong = difference(method, params, answer, expected, recorded["members"])
         if wrong:
             faults.append(f"{method}{params}: {wrong[:500]}")
     assert not faults, f"{len(faults)} of {len(recorded['requests'])}:\n" + "\n".join(faults)

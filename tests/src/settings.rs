@@ -109,6 +109,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "BACKUP_URL"
         | "BOOTSTRAP_PEERS"
         | "DOCKER_JOIN_VOLUME"
+        | "FOLLOW"
         | "GATEWAY_URL"
         | "GENESIS_FILE"
         | "GENESIS_HASH"
@@ -123,10 +124,12 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "TLS_PORT"
         | "TRUSTED_BLOCK"
         | "GATEWAY_PORT" => return Ok(None),
-        "TLS_CERT_FILE" | "CA_FILE" | "ALERT_WEBHOOK_CA_FILE" => secrets.path("cert.pem"),
+        "TLS_CERT_FILE" | "CA_FILE" | "ALERT_WEBHOOK_CA_FILE" | "FOLLOW_CA_FILE" => {
+            secrets.path("cert.pem")
+        }
         "TLS_KEY_FILE" => secrets.path("key.pem"),
         _ if name.ends_with("_FILE") => secrets.path("token"),
-        "ADDRESS_INDEX" => "true".to_owned(),
+        "ADDRESS_INDEX" | "SERVE_FOLLOWERS" => "true".to_owned(),
         "STATE_HISTORY" => "30m".to_owned(),
         "BACKUP_MAX_AGE" => "off".to_owned(),
         "HTTPS_PROXY" => "http://127.0.0.1:1".to_owned(),

@@ -121,7 +121,7 @@ struct TakeArgs {
     /// Leave out the older blocks and their receipts.
     #[arg(long)]
     state_only: bool,
-    /// Read the chain from this node only [default: one with the most blocks that does not vote, else a follower].
+    /// Read the chain from this node only [default: one with the most blocks that does not vote, else not the leader].
     #[arg(long, value_name = "NODE")]
     source: Option<NodeId>,
     /// Share of one core that the node spends on reading, and then this command on verifying.

@@ -14,7 +14,8 @@ const SAMPLES: &str = "ADDRESS_INDEX=true ALERT_WEBHOOK_URL=http://hook BACKUP_M
     OBSERVER_TARGET_CPU=50 OBSERVER_TARGET_RPS=50 OTEL_EXPORTER_OTLP_ENDPOINT=http://10.0.0.1:4318 PROCESS_NODE_MEMORY=512m \
     REGISTRY_URL=http://10.0.0.1 MEMPOOL_MAX_TRANSACTIONS=5000 RPC_MAX_LOGS=5 RPC_MAX_LOG_BLOCKS=5 STATE_HISTORY=all TARGET_NODES=5 TLS_PORT=9443 NODE_ID=node1 ZONE=a \
     STORE_URL=etcd://10.0.0.1/a DOCKER_HOSTS=a=tcp://10.0.0.1:2376 APPROVED_KEYS={key} AUTHORITY_PUBLIC_KEY={key} \
-    GENESIS_HASH={key} TRUSTED_BLOCK=5:{key} BACKFILL_RATE=5 ALLOW_PEERS={peer} HISTORY_URL=http://10.0.0.1:8545";
+    GENESIS_HASH={key} TRUSTED_BLOCK=5:{key} BACKFILL_RATE=5 ALLOW_PEERS={peer} HISTORY_URL=http://10.0.0.1:8545 \
+    FOLLOW=http://10.0.0.1:8545 SERVE_FOLLOWERS=true";
 /// Identifiers, whose letter case is part of them.
 const CASE_SENSITIVE: [&str; 5] = [
     "ALLOW_PEERS",
@@ -56,6 +57,13 @@ fn base(name: &str) -> Vec<(&str, &str)> {
         ("ALERT_WEBHOOK_URL", "http://hook"),
     ];
     variables.extend((name == "AUTHORITY_PUBLIC_KEY").then_some(("AUTHORITY_COMMAND", "/sign")));
+    if name == "FOLLOW" {
+        variables.retain(|(other, _)| *other != "REGISTRY_URL");
+        variables.push((
+            "GENESIS_HASH",
+            "0x1111111111111111111111111111111111111111111111111111111111111111",
+        ));
+    }
     variables.retain(|(other, _)| *other != name);
     variables
 }

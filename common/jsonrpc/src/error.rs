@@ -81,6 +81,8 @@ enum ErrorData {
     Output(Bytes),
     /// The stable code of the reason for which a transaction is refused.
     Reason(&'static str),
+    /// The same from another node, whose release may have other codes.
+    Relayed(Box<str>),
     /// The request, under whose id the log has the cause.
     Request(RequestId),
 }
@@ -144,6 +146,23 @@ impl RpcError {
         Self::new(ErrorKind::NotMined, text).with_data(hash.into())
     }
 
+    /// The error of another node, for a call that was forwarded there.
+    pub fn relayed(code: i64, message: String, reason: Option<&str>) -> Self {
+        use ErrorKind::{InvalidParams, Limit, MethodNotFound, ResponseTooLarge, Server, Timeout};
+        let kinds = [
+            InvalidParams,
+            Limit,
+            MethodNotFound,
+            ResponseTooLarge,
+            Timeout,
+        ];
+        let kind = kinds.into_iter().find(|kind| *kind as i64 == code);
+        Self {
+            data: reason.map(|reason| ErrorData::Relayed(reason.into())),
+            ..Self::new(kind.unwrap_or(Server), message)
+        }
+    }
+
     /// An error of the node itself: the cause is logged, and not sent to the client.
     pub fn internal(cause: impl std::fmt::Display) -> Self {
         tracing::error!(%cause, "a JSON-RPC call failed inside the node");
@@ -203,6 +222,7 @@ impl RpcError {
                 object["data"] = Value::String(hex::encode_prefixed(output));
             }
             Some(ErrorData::Reason(reason)) => object["data"] = json!({ "reason": reason }),
+            Some(ErrorData::Relayed(reason)) => object["data"] = json!({ "reason": reason }),
             Some(ErrorData::Request(id)) => object["data"] = json!({ "request": id.as_str() }),
             None => {}
         }

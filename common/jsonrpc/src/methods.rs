@@ -40,6 +40,8 @@ pub enum Routing {
     Unsubscribe,
     /// The keys of the development accounts.
     Signer,
+    /// The checkpoint that the node serves to the follower in the second parameter.
+    Sync,
 }
 
 /// A call about a filter.
@@ -111,6 +113,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         "eth_getFilterChanges" => Routing::Filter(FilterCall::Changes),
         "eth_getFilterLogs" => Routing::Filter(FilterCall::AllLogs),
         "eth_uninstallFilter" => Routing::Filter(FilterCall::Uninstall),
+        "axolotl_sync" => Routing::Sync,
         "eth_subscribe" => Routing::Subscribe,
         "eth_unsubscribe" => Routing::Unsubscribe,
         "eth_accounts"

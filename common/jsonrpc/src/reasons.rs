@@ -16,3 +16,7 @@ pub const JOURNAL: &str = "journal";
 pub const SET_ASIDE: &str = "set_aside";
 /// The gateway cannot get blocks below the origin from the old chain's node.
 pub const HISTORY_UNAVAILABLE: &str = "history_unavailable";
+/// The node does not serve followers.
+pub const FOLLOWERS_NOT_SERVED: &str = "followers_not_served";
+/// A follower has no upstream to forward the call to.
+pub const NO_UPSTREAM: &str = "no_upstream";

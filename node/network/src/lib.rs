@@ -40,6 +40,7 @@ mod behaviour;
 mod book;
 pub mod codec;
 mod connection;
+mod detached;
 mod error;
 mod events;
 mod exchange;
@@ -62,6 +63,7 @@ pub mod vote_paths;
 
 pub use book::known_peers;
 pub use codec::{PeerStatus, SyncBlock, WireError};
+pub use detached::detached;
 pub use error::{ListenFault, NetworkError, PublishError, RequestError};
 pub use events::NetworkEvents;
 pub use handle::{

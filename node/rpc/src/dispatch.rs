@@ -21,6 +21,7 @@ use super::{
     envelope,
     error::RpcError,
     eth::{accounts, blocks, calls, config, fees, logs, pool, send, simulate},
+    followers,
     otterscan::{self, history::Search, origins},
     own,
     params::{AddressParam, BlockParam, Count, Data, HashParam, Params, Quantity},
@@ -31,6 +32,11 @@ use super::{
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     routing(method).ok_or_else(|| envelope::unknown_method(method))?;
     let _memory = rpc.params.reserve(rpc.caller.client, params).await?;
+    if let Some(forwarder) = &rpc.forwarder
+        && let Some(answer) = Box::pin(forwarder.relay(rpc, method, params)).await
+    {
+        return answer;
+    }
     match method.split_once('_') {
         Some(("eth", _)) => eth(rpc, method, params).await,
         Some(("debug" | "trace", _)) => traced(rpc, method, params).await,
@@ -103,6 +109,7 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             rpc.heavy(move |rpc| receipt_proof::page(rpc, &hash, options))
                 .await
         }
+        "axolotl_sync" => Box::pin(followers::answer(rpc, params)).await,
         "axolotl_approveChange" => own::approve_change(rpc, params),
         "axolotl_getCommitCertificate" => {
             params.at_most(1)?;
@@ -140,7 +147,7 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     let subscriber = rpc.caller.subscriber.as_ref();
     match method {
         "eth_getBalance" => accounts::balance(rpc, params),
-        "eth_getTransactionCount" => accounts::transaction_count(rpc, params),
+        "eth_getTransactionCount" => accounts::transaction_count(rpc, params).await,
         "eth_getCode" => accounts::code(rpc, params),
         "eth_getStorageAt" => accounts::storage(rpc, params),
         "eth_getStorageValues" => {
@@ -171,7 +178,8 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "eth_fillTransaction" => {
             let call = calls::Call::read(rpc, params, 1)?;
-            rpc.heavy(move |rpc| call.fill(rpc)).await
+            let waiting = call.pending_nonce(rpc).await?;
+            rpc.heavy(move |rpc| call.fill(rpc, waiting)).await
         }
         "eth_simulateV1" => {
             let request = simulate::Request::read(params)?;
@@ -185,10 +193,7 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "eth_sendRawTransactionSync" => send::accept_and_wait(rpc, params).await,
 
-        "eth_getTransactionByHash" => {
-            let hash = one_hash(params)?;
-            rpc.read(move |rpc| blocks::transaction(rpc, &hash)).await
-        }
+        "eth_getTransactionByHash" => blocks::transaction(rpc, one_hash(params)?).await,
         "eth_getRawTransactionByHash" => raw_transaction(rpc, params).await,
         "eth_getTransactionReceipt" => {
             let hash = one_hash(params)?;
@@ -411,9 +416,7 @@ async fn explored(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
 }
 
 async fn raw_transaction(rpc: &RpcCall, params: &Params<'_>) -> Answer {
-    let hash = one_hash(params)?;
-    rpc.read(move |rpc| blocks::raw_transaction(rpc, &hash))
-        .await
+    blocks::raw_transaction(rpc, one_hash(params)?).await
 }
 
 /// The hash that is the only parameter.

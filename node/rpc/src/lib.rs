@@ -10,7 +10,8 @@
 //! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
 //! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
 //! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` and
-//! `block_stream` serve backups on the same port, and `status_feed` keeps gateways up to date.
+//! `block_stream` serve backups on the same port, and `status_feed` keeps gateways up to date. [`followers`] serves
+//! followers, and on one of them `forward` stands in for the pool.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -26,6 +27,8 @@ mod debug;
 mod dispatch;
 mod eth;
 mod export;
+pub mod followers;
+mod forward;
 #[doc(hidden)]
 pub mod fuzzing;
 mod groups;
@@ -52,6 +55,7 @@ mod yielding;
 
 use std::{
     num::NonZero,
+    path::PathBuf,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -81,6 +85,7 @@ use axolotl_jsonrpc::{
 };
 pub use axolotl_service::origins::{Origins, ParseOriginsError};
 pub use error::{ErrorKind, RpcError};
+pub use forward::{Forwarded, MAX_FORWARDED_BYTES, Relayed, Upstream};
 pub use http::serve;
 pub use metrics::{ReadTimes, RpcMetrics};
 
@@ -199,6 +204,31 @@ pub trait NodeHandle: Send + Sync {
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool;
     /// The key that an appointment names, or that of the genesis without one; `None` when the node does not obey it.
     fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey>;
+
+    /// Returns whether followers may sync from this node.
+    fn serves_followers(&self) -> bool {
+        false
+    }
+
+    /// Returns where the genesis document is, if the node has it.
+    fn genesis_path(&self) -> Option<PathBuf> {
+        None
+    }
+
+    /// Returns the summary of the genesis as JSON. It reads the disk.
+    fn genesis_summary(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Returns the upstream of a follower.
+    fn upstream(&self) -> Option<Arc<dyn Upstream>> {
+        None
+    }
+
+    /// Returns the record by which the chain has left this follower's blocks, so that its own followers learn of it.
+    fn abandoning_record(&self) -> Option<Arc<SignedRecord>> {
+        None
+    }
 }
 
 /// The parts of the node that the interface uses.
@@ -252,6 +282,9 @@ struct Rpc {
     /// Places of WebSocket connections.
     websockets: Arc<SocketPlaces>,
     exports: export::Exports,
+    followers: followers::Followers,
+    /// Set on a follower.
+    forwarder: Option<forward::Forwarder>,
     /// Cancelled when the node shuts down.
     closing: CancellationToken,
 }
@@ -276,7 +309,10 @@ impl Rpc {
             ping_interval: limits.ping_interval,
             closing: closing.clone(),
         });
+        let forwarder = |upstream| forward::Forwarder::new(upstream, context.txpool.clone());
         Arc::new(Self {
+            followers: followers::Followers::new(limits),
+            forwarder: context.node.upstream().map(forwarder),
             context,
             filters: Filters::default(),
             tips: Mutex::default(),

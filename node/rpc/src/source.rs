@@ -57,7 +57,7 @@ impl BlockSource for RpcCall {
     }
 
     async fn open_pool(&self, _full: bool) -> Result<Receiver<Tx>, RpcError> {
-        Ok(self.context.txpool.subscribe_new())
+        Ok(crate::forward::new_transactions(self).await)
     }
 
     async fn poll_pool(&self, cursor: &mut Receiver<Tx>, full: bool) -> Answer {

@@ -232,7 +232,11 @@ impl Rpc {
         look_up: impl FnOnce() -> Result<Option<T>, RpcError>,
     ) -> Result<Option<T>, RpcError> {
         // Both read before the lookup: a transaction leaves the pool after its block is there.
-        let may_be_missing = self.context.node.lacks_history() && !self.context.txpool.knows(hash);
+        let is_new = || match &self.forwarder {
+            Some(forwarder) => forwarder.has_sent(hash),
+            None => self.context.txpool.knows(hash),
+        };
+        let may_be_missing = self.context.node.lacks_history() && !is_new();
         match look_up()? {
             None if may_be_missing => {
                 Err(RpcError::server(INDEXING.to_owned()).because(BLOCK_NOT_HELD))

@@ -2,6 +2,7 @@
 
 mod access;
 mod calls;
+mod followers;
 mod forms;
 mod history;
 mod hostile;
@@ -286,6 +287,10 @@ struct StandIn {
 impl NodeHandle for StandIn {
     fn announce(&self, _tx: Tx) {
         self.submitted.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn serves_followers(&self) -> bool {
+        true
     }
 
     fn highest_known(&self) -> Height {

@@ -100,7 +100,7 @@ impl EventSource for Socket {
     }
 
     async fn transactions(&self) -> Receiver<Tx> {
-        self.rpc.context.txpool.subscribe_new()
+        crate::forward::new_transactions(&self.rpc).await
     }
 
     fn notify_transaction(tx: &Tx, full: bool, out: &mut Notifier) -> Result<(), RpcError> {

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::Context;
-use axolotl_common::Mandate;
+use anyhow::{Context, ensure};
+use axolotl_common::{KeyPair, Mandate};
 use axolotl_engine::{
     engine::{Engine, EngineError, EngineParts, StatusBook, StatusFacts},
-    sync::{self, Copier, Sources, SyncHandle, Trust},
+    sync::{self, Applier, Copier, Sources, SyncHandle, Trust},
     transactions::{self, Readmission, Transactions},
 };
 use axolotl_network::{Network, NetworkConfig};
@@ -36,6 +36,7 @@ pub(super) struct Consensus {
     pub(super) engine: Engine,
     pub(super) transactions: Transactions,
     pub(super) sync: SyncHandle,
+    pub(super) applier: Arc<dyn Applier>,
     pub(super) sources: Sources,
     pub(super) trust: Trust,
     pub(super) meters: Meters,
@@ -58,12 +59,24 @@ impl Consensus {
         let book = StatusBook::new(StatusFacts::of(&recovered.previous, chain).into());
         let mut metrics = prometheus_client::registry::Registry::default();
         let status = events::status_source(chain.clone(), Arc::clone(&book));
-        let (network, network_events, network_task) =
-            Network::start(network_config(listeners, storage), status, &mut metrics)
-                .await
-                .context(
-                    "cannot start the network; is another node running? Choose another PORT",
-                )?;
+        let (key, (network, network_events, network_task)) = if listeners.follower.is_some() {
+            ensure!(
+                !chain.head().validators.contains(&data.key().public()),
+                "FOLLOW is set, but DATA_DIR={} is that of a validator; give the follower its own",
+                config.data_dir.display()
+            );
+            let (network, task) = axolotl_network::detached(data.key().public(), &mut metrics);
+            // No record can give this key a seat, so the engine never signs.
+            (KeyPair::generate(), (network, None, task))
+        } else {
+            let (network, events, task) =
+                Network::start(network_config(listeners, storage), status, &mut metrics)
+                    .await
+                    .context(
+                        "cannot start the network; is another node running? Choose another PORT",
+                    )?;
+            (data.key().clone(), (network, Some(events), task))
+        };
         tasks.spawn(async { network_task.await.context("the network failed") });
         let meters = Meters::new(config, storage, metrics);
         for peer in &config.bootstrap_peers {
@@ -71,7 +84,7 @@ impl Consensus {
         }
 
         let parts = EngineParts {
-            key: data.key().clone(),
+            key,
             chain: chain.clone(),
             txpool: storage.txpool.clone(),
             log: recovered.log,
@@ -106,7 +119,20 @@ impl Consensus {
             trust: trust.clone(),
         };
         let sources = Sources::new(network.clone());
-        let sync = start_sync(sources.clone(), copier, shutdown.clone(), &mut tasks);
+        let synced = Arc::new(events::SyncedChain {
+            chain: chain.clone(),
+            engine: engine.clone(),
+            trusted: config
+                .trusted_block
+                .filter(|_| listeners.follower.is_some()),
+        });
+        let sync = start_sync(
+            sources.clone(),
+            Arc::clone(&synced),
+            copier,
+            shutdown.clone(),
+            &mut tasks,
+        );
         let dispatch = events::Dispatch {
             engine: engine.clone(),
             transactions: transactions.clone(),
@@ -114,12 +140,15 @@ impl Consensus {
             network: network.clone(),
             serving: Arc::new(Semaphore::new(events::LOCKED_SERVED_MAX)),
         };
-        tasks.spawn(dispatch.run(network_events));
+        if let Some(events) = network_events {
+            tasks.spawn(dispatch.run(events));
+        }
         Ok(Self {
             network,
             engine,
             transactions,
             sync,
+            applier: synced,
             sources,
             trust,
             meters,
@@ -212,15 +241,12 @@ fn start_gossip(
 
 fn start_sync(
     sources: Sources,
+    synced: Arc<events::SyncedChain>,
     copier: Copier,
     shutdown: CancellationToken,
     tasks: &mut Tasks,
 ) -> SyncHandle {
     let (chain, engine) = (copier.chain.clone(), copier.engine.clone());
-    let synced = Arc::new(events::SyncedChain {
-        chain: chain.clone(),
-        engine: engine.clone(),
-    });
     let (sync, task) = sync::start(sources, synced.clone(), synced, Some(copier), shutdown);
     tasks.spawn(async { Ok(task.await.context("sync failed")??) });
     tasks.spawn(events::follow(chain, engine, sync.clone()));

@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use alloy_primitives::Bytes;
 use anyhow::bail;
-use axolotl_chain::{Chain, RawBlock, Requester, StorageError};
+use axolotl_chain::{Chain, RawBlock, Rejection, Requester, StorageError, TrustedBlock};
 use axolotl_common::{Hash, Height, recovery::SealNote};
 use axolotl_consensus::{SignedVote, Testimony};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
@@ -129,6 +129,8 @@ impl Dispatch {
 pub(super) struct SyncedChain {
     pub(super) chain: Chain,
     pub(super) engine: Engine,
+    /// A block that the chain must go through.
+    pub(super) trusted: Option<TrustedBlock>,
 }
 
 impl Applier for SyncedChain {
@@ -137,7 +139,21 @@ impl Applier for SyncedChain {
     }
 
     fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
-        self.engine.apply(blocks)
+        let contradicted = self.trusted.filter(|trusted| {
+            let is_other = |block: &SyncBlock| {
+                block.height() == trusted.height
+                    && block.proof.block() != Some(Hash(trusted.hash.0))
+            };
+            blocks.iter().any(is_other)
+        });
+        match contradicted {
+            Some(trusted) => Err(ApplyError {
+                tip: self.tip_height(),
+                why: Rejection::OtherBlock(trusted.height).into(),
+            }),
+            None if blocks.is_empty() => Ok(self.tip_height()),
+            None => self.engine.apply(blocks),
+        }
     }
 }
 

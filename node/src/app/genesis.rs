@@ -1,4 +1,4 @@
-//! Sources of the genesis: the data directory, a file, or the registry. The registry's answer is not
+//! Sources of the genesis: the data directory, a file, an upstream, or the registry. The registry's answer is not
 //! signed: at a first start only GENESIS_HASH shows whether it is the right one.
 
 use std::path::Path;
@@ -14,15 +14,13 @@ use axolotl_storage::{
     files::remove_if_there,
     genesis_file::{GenesisFileError, GenesisHead, read_genesis, read_new_genesis},
 };
-use tokio::{
-    sync::watch,
-    task::{JoinHandle, block_in_place, spawn_blocking},
-};
+use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::listeners::Listeners;
 use crate::{
-    admin::Readiness,
     config::{Config, checks},
+    follow,
     registry_link::{Backoff, DownloadError, RegistryLink},
 };
 
@@ -46,10 +44,10 @@ pub(super) struct Obtained {
 pub(super) async fn obtain(
     config: &Config,
     data: &mut DataDir,
-    registry: Option<&RegistryLink>,
-    readiness: &watch::Sender<Readiness>,
+    listeners: &Listeners,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Option<Obtained>> {
+    let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
     let files = [data.path().join(DOWNLOAD), data.genesis_path()];
     let known = match &config.genesis_file {
         Some(path) => {
@@ -67,6 +65,13 @@ pub(super) async fn obtain(
             }
             kept
         }
+    };
+    let known = match (known, &listeners.follower) {
+        (None, Some(follower)) => tokio::select! {
+            head = follow::genesis::fetch(follower, config, data, &files[0], readiness) => Some(head?),
+            () = shutdown.cancelled() => return Ok(None),
+        },
+        (known, _) => known,
     };
     let label = data.label().cloned().or_else(|| config.node_id.clone());
     if let (Some(known), Some(label)) = (&known, &label) {

@@ -16,6 +16,7 @@ use super::{holdings, server_runtime};
 use crate::{
     admin::{self, Readiness, Starting},
     config::Config,
+    follow::Follower,
     metrics::Metrics,
     node::Node,
     registry_link::{Identity, RegistryLink, drain},
@@ -37,10 +38,11 @@ pub(super) struct Listeners {
     /// That address as it is advertised.
     pub(super) multiaddr: String,
     pub(super) registry: Option<RegistryLink>,
+    pub(super) follower: Option<Arc<Follower>>,
     pub(super) tasks: Tasks,
     running: watch::Sender<Option<Running>>,
     _watchdog: Watchdog,
-    _reservation: TcpSocket,
+    _reservation: Option<TcpSocket>,
 }
 
 impl Listeners {
@@ -59,8 +61,15 @@ impl Listeners {
         let rpc =
             http_server::bind(config.rpc).map_err(taken("JSON-RPC", config.rpc, "RPC_PORT"))?;
         // For PORT=0 the system chooses here, because the port is advertised before the network starts.
-        let reservation = reserve(config.p2p).map_err(taken("libp2p", config.p2p, "PORT"))?;
-        let p2p = reservation.local_addr()?;
+        let reservation = config
+            .follow
+            .is_none()
+            .then(|| reserve(config.p2p))
+            .transpose();
+        let reservation = reservation.map_err(taken("libp2p", config.p2p, "PORT"))?;
+        let p2p = reservation
+            .as_ref()
+            .map_or(Ok(config.p2p), TcpSocket::local_addr)?;
         let (host, http_address) = (&config.advertise_host, http.local_addr()?);
         tracing::info!(address = %http_address, "HTTP server is listening");
         let scheme = config.rpc_tls.as_ref().map_or("http", |_| "https");
@@ -88,6 +97,11 @@ impl Listeners {
                 .registry
                 .as_ref()
                 .map(|settings| RegistryLink::new(settings, config, identity))
+                .transpose()?,
+            follower: config
+                .follow
+                .as_ref()
+                .map(|settings| Follower::new(settings, config.trusted_block, data, shutdown))
                 .transpose()?,
             tasks: Tasks::default(),
             _watchdog: watchdog(running.subscribe()),

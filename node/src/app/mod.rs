@@ -72,8 +72,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     let mut data = open_directory(&config)?;
     let (mut listeners, rpc_listener) = Listeners::bind(&config, &data, &shutdown)?;
     let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
-    let Some(genesis) = genesis::obtain(&config, &mut data, registry, readiness, &shutdown).await?
-    else {
+    let Some(genesis) = genesis::obtain(&config, &mut data, &listeners, &shutdown).await? else {
         return mark_stopped(&data);
     };
     let data = Arc::new(data);

@@ -1,21 +1,23 @@
 //! The node behind JSON-RPC.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use axolotl_common::{
     Appointment, Approval, Hash, Height, PublicKey, SignedRecord, registry_api::NodeSelfStatus,
 };
 use axolotl_engine::transactions::Transactions;
 use axolotl_ledger::Tx;
-use axolotl_rpc::NodeHandle;
+use axolotl_rpc::{NodeHandle, Upstream};
+use axolotl_storage::genesis_file::GenesisSummary;
 
-use crate::{node::Node, registry_link::ObeyedAuthority};
+use crate::{follow::Forwarding, node::Node, registry_link::ObeyedAuthority};
 
 /// This node, as JSON-RPC uses it.
 pub(super) struct RpcNode {
     pub(super) node: Arc<Node>,
     pub(super) transactions: Transactions,
     pub(super) authority: Option<ObeyedAuthority>,
+    pub(super) serves_followers: bool,
 }
 
 impl NodeHandle for RpcNode {
@@ -49,5 +51,26 @@ impl NodeHandle for RpcNode {
 
     fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey> {
         Some(self.authority.as_ref()?.appointed(appointment)?.key)
+    }
+
+    fn serves_followers(&self) -> bool {
+        self.serves_followers
+    }
+
+    fn genesis_path(&self) -> Option<PathBuf> {
+        Some(self.node.data.genesis_path())
+    }
+
+    fn genesis_summary(&self) -> Option<Vec<u8>> {
+        let summary = GenesisSummary::of(&self.node.data.genesis_head().ok()??)?;
+        serde_json::to_vec(&summary).ok()
+    }
+
+    fn upstream(&self) -> Option<Arc<dyn Upstream>> {
+        Some(Arc::new(Forwarding::new(self.node.follower.clone()?)))
+    }
+
+    fn abandoning_record(&self) -> Option<Arc<SignedRecord>> {
+        self.node.follower.as_ref()?.abandonment.record().cloned()
     }
 }

@@ -24,7 +24,7 @@ use crate::{
     backfill,
     catch_up::Pace,
     config::Config,
-    hang,
+    follow, hang,
     history::History,
     node::Node,
     pool_sync, progress, prune,
@@ -56,7 +56,7 @@ impl Services {
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
         let (history, history_requests) = History::open(config.retention, Arc::clone(data));
-        let node = Arc::new(assemble(config, storage, consensus, history));
+        let node = Arc::new(assemble(config, listeners, storage, consensus, history));
         let node = || Arc::clone(&node);
         listeners.publish(node(), Arc::clone(&consensus.meters.exported));
         let mut services = Self {
@@ -65,12 +65,32 @@ impl Services {
             answered: CancellationToken::new(),
         };
         let (readiness, rpc_address) = (&listeners.readiness, rpc.local_addr()?);
-        services.join(
-            config,
-            storage,
-            listeners.registry.clone(),
-            shutdown.clone(),
-        )?;
+        match listeners.follower.clone() {
+            Some(follower) => {
+                let parts = follow::Parts {
+                    chain: chain.clone(),
+                    data: Arc::clone(data),
+                    sync: services.node.sync.clone(),
+                    sources: services.node.sources.clone(),
+                    applier: Arc::clone(&consensus.applier),
+                };
+                services.tasks.spawn(follow::run(follower, parts));
+            }
+            None => {
+                services.join(
+                    config,
+                    storage,
+                    listeners.registry.clone(),
+                    shutdown.clone(),
+                )?;
+                services.tasks.spawn(pool_sync::run(
+                    node(),
+                    consensus.transactions.clone(),
+                    readiness.subscribe(),
+                ));
+                services.tasks.spawn(vote_paths::run(node()));
+            }
+        }
         services.serve_rpc(config, storage, consensus, rpc, shutdown.clone());
 
         let tasks = &mut services.tasks;
@@ -83,12 +103,6 @@ impl Services {
                 readiness.subscribe(),
             )?);
         }
-        tasks.spawn(pool_sync::run(
-            node(),
-            consensus.transactions.clone(),
-            readiness.subscribe(),
-        ));
-        tasks.spawn(vote_paths::run(node()));
         tasks.spawn(hang::run(node()));
         tasks.spawn(progress::run(chain.clone(), node().progress.clone()));
         tasks.spawn(backfill::run(node(), config.backfill_rate));
@@ -168,6 +182,9 @@ impl Services {
                 node: Arc::clone(&self.node),
                 transactions: consensus.transactions.clone(),
                 authority: storage.authority.clone(),
+                serves_followers: config
+                    .serves_followers
+                    .unwrap_or(storage.chain.spec().genesis.axolotl().development),
             }),
             limits: config.rpc_limits.clone(),
             origins: config.rpc_origins.clone(),
@@ -213,7 +230,13 @@ impl Services {
     }
 }
 
-fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: History) -> Node {
+fn assemble(
+    config: &Config,
+    listeners: &Listeners,
+    storage: &Storage,
+    consensus: &Consensus,
+    history: History,
+) -> Node {
     let (data, meters) = (&storage.data, &consensus.meters);
     Node {
         label: watch::Sender::new(storage.label.clone()),
@@ -245,5 +268,6 @@ fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: 
             meters.rpc.reads().clone(),
         ),
         commits: meters.engine.commits().clone(),
+        follower: listeners.follower.clone(),
     }
 }

@@ -105,7 +105,9 @@ pub(super) async fn build_missing(
         if node.sync.status().borrow().copied.is_some() {
             copied = Instant::now();
         }
-        if copied.elapsed() < PEERS_TIMEOUT {
+        // A follower with only the summary of the genesis has no other way.
+        let must_wait = node.follower.is_some() && !data.genesis_path().exists();
+        if copied.elapsed() < PEERS_TIMEOUT || must_wait {
             continue;
         }
         tracing::warn!(

@@ -36,6 +36,7 @@ use axolotl_ledger::{
 };
 use axolotl_network::fuzzing as network;
 use axolotl_registry_core as registry;
+use axolotl_rpc::followers::protocol as followers;
 use axolotl_service::http_server::{
     BodyBudget,
     websocket::{MessageReader, ReadError, Received, text_head},
@@ -241,6 +242,24 @@ pub const DECODERS: &[Decoder] = &[
         ],
         samples: samples::snapshot_answers,
         recode: borsh::<SnapshotAnswer>,
+        is_canonical: false,
+    },
+    Decoder {
+        name: "follower-request",
+        covers: &["node/rpc/src/followers/protocol.rs"],
+        samples: samples::follower_requests,
+        recode: borsh::<followers::SyncRequest>,
+        is_canonical: false,
+    },
+    Decoder {
+        name: "upstream-announcement",
+        covers: &[
+            "node/src/follow/endpoint.rs",
+            "node/src/follow/source.rs",
+            "node/src/follow/timeline.rs",
+        ],
+        samples: samples::announcements,
+        recode: borsh::<followers::Announcement>,
         is_canonical: false,
     },
     Decoder {

@@ -48,6 +48,7 @@ use axolotl_ledger::{
 };
 use axolotl_network::{PeerStatus, SyncBlock, fuzzing as network};
 use axolotl_registry_core::stored::StoredGenesis;
+use axolotl_rpc::followers::protocol::{Announcement, SyncRequest};
 use axolotl_storage::{genesis_file::Funds, schema::Checkpoint};
 use borsh::BorshSerialize;
 use serde::Serialize;
@@ -416,6 +417,31 @@ fn served_block() -> ServedBlock {
         block: blocks().swap_remove(1),
         proof: BlockProof::Certificate(certificate()),
     }
+}
+
+pub(crate) fn follower_requests() -> Vec<Vec<u8>> {
+    let head = SyncRequest::Head {
+        height: Height(7),
+        epoch: Epoch(1),
+        wants_blocks: true,
+    };
+    let state = SyncRequest::State(SnapshotRequest::Head(Some(Height(300))));
+    [head, SyncRequest::Blocks(Height(7), 64), state]
+        .iter()
+        .map(borsh)
+        .collect()
+}
+
+pub(crate) fn announcements() -> Vec<Vec<u8>> {
+    let block = served_block();
+    vec![borsh(&Announcement {
+        genesis: chain().genesis,
+        height: Height(7),
+        epoch: Epoch(1),
+        oldest: Height(1),
+        timeline: block.records.clone(),
+        blocks: vec![block],
+    })]
 }
 
 pub(crate) fn feed_frames() -> Vec<Vec<u8>> {

@@ -39,6 +39,18 @@ const EXCEPT: &[(&str, &str)] = &[
         "bounded answers of readers that the registry authenticated, in the types of state sync",
     ),
     (
+        "node/src/follow/genesis.rs",
+        "a summary from an upstream, which `genesis-summary` covers",
+    ),
+    (
+        "node/src/follow/forward.rs",
+        "splits a bounded response into results, which stay text",
+    ),
+    (
+        "node/rpc/src/forward.rs",
+        "a bounded result of an upstream; `transaction` covers what is kept of it",
+    ),
+    (
         "registry/src/replica/lookout.rs",
         "its own cache, and bounded statuses of approved nodes",
     ),

@@ -97,11 +97,12 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 22] = [
+const NODE_MODULES: [(&str, &[&str]); 23] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
     ("config", &[]),
+    ("follow", &["admin", "config"]),
     ("history", &["config", "metrics"]),
     ("pool_sync", &["admin", "node"]),
     ("metrics", &[]),
@@ -110,6 +111,7 @@ const NODE_MODULES: [(&str, &[&str]); 22] = [
         &[
             "admin",
             "catch_up",
+            "follow",
             "history",
             "metrics",
             "progress",
@@ -188,6 +190,7 @@ const PACKAGES: [(&str, &[&str]); 37] = [
             "common",
             "consensus",
             "engine",
+            "jsonrpc",
             "ledger",
             "metrics",
             "network",

@@ -193,8 +193,8 @@ impl Copier {
         let prepared = self.choose(&sources, peers, unfinished.as_ref());
         let peers = stop.run_until_cancelled(prepared).await;
         for peer in peers.unwrap_or_default() {
-            tracing::info!(%peer, "this node is far behind: starting state sync");
             let session = Session::new(sources.clone(), peer);
+            tracing::info!(peer = %session.source, "this node is far behind: starting state sync");
             let begun = Instant::now();
             let outcome = self.copy(&session, unfinished, &progress, &stop).await;
             let copied = progress.send_replace(None).unwrap_or_default();
@@ -202,13 +202,13 @@ impl Copier {
                 Ok(height) => {
                     let (accounts, slots) = (copied.accounts, copied.slots);
                     let seconds = begun.elapsed().as_secs_f64();
-                    tracing::info!(%peer, %height, accounts, slots, seconds, "state sync from the peer finished");
+                    tracing::info!(peer = %session.source, %height, accounts, slots, seconds, "state sync from the peer finished");
                     result.tip = Some(height);
                     return result;
                 }
                 Err(Failure::Stopped) => return result,
                 Err(failure) => {
-                    tracing::warn!(%peer, "state sync from a peer failed: {failure}");
+                    tracing::warn!(peer = %session.source, "state sync from a peer failed: {failure}");
                     if failure.is_wrong() {
                         session.source.charge(Fault::InvalidBlock);
                     }

@@ -35,6 +35,6 @@ pub use copy::{Copier, SyncMode, serve as serve_snapshot};
 pub use failures::add_failures;
 pub use runner::{Applier, ApplyError, ApplyFault, BlockSource, SyncFatal, SyncHandle, start};
 pub(crate) use sources::of_peer;
-pub use sources::{Answer, Offer, Source, SourceError, Sources, repeat_declined};
+pub use sources::{Answer, Offer, Source, SourceError, Sources, UpstreamOffer, repeat_declined};
 pub use status::SyncStatus;
 pub use trust::Trust;

@@ -1,7 +1,7 @@
 //! Where a node gets blocks, receipts and state. Sync, state sync, backfill and repair ask a [`Source`], whatever carries the
 //! answer, and verify all of it.
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockRanges, Epoch, Height, PublicKey};
@@ -66,11 +66,21 @@ pub struct Offer {
     pub holds: BlockRanges,
 }
 
+/// A source that stands in for a peer on a follower.
+#[derive(Clone)]
+pub struct UpstreamOffer {
+    /// The source.
+    pub source: Arc<dyn Source>,
+    /// Its oldest block and its epoch, as it claims; `None` while it cannot be asked.
+    pub claims: Option<(Height, Epoch)>,
+}
+
 /// The sources of a node. Clones share them.
 #[derive(Clone)]
 pub struct Sources {
     network: Network,
     stored: watch::Sender<Vec<Offer>>,
+    upstreams: watch::Sender<BTreeMap<PublicKey, UpstreamOffer>>,
 }
 
 impl Sources {
@@ -79,6 +89,7 @@ impl Sources {
         Self {
             network,
             stored: watch::Sender::default(),
+            upstreams: watch::Sender::default(),
         }
     }
 
@@ -87,8 +98,17 @@ impl Sources {
         self.stored.send_replace(offers);
     }
 
+    /// Adds or updates an upstream, which sync knows by `key` like a peer.
+    pub fn set_upstream(&self, key: PublicKey, upstream: UpstreamOffer) {
+        self.upstreams
+            .send_modify(|all| drop(all.insert(key, upstream)));
+    }
+
     /// Returns a peer as a source.
     pub fn peer(&self, key: PublicKey) -> Arc<dyn Source> {
+        if let Some(upstream) = self.upstreams.borrow().get(&key) {
+            return Arc::clone(&upstream.source);
+        }
         let network = self.network.clone();
         Arc::new(Peer { network, key })
     }
@@ -105,16 +125,47 @@ impl Sources {
             })
         };
         let stored = self.stored.borrow().clone();
-        peers.iter().filter_map(offer).chain(stored).collect()
+        let upstreams = self
+            .upstreams
+            .borrow()
+            .clone()
+            .into_values()
+            .filter_map(|upstream| {
+                Some(Offer {
+                    holds: BlockRanges::of(upstream.claims?.0, Height(u64::MAX)),
+                    source: upstream.source,
+                })
+            });
+        peers
+            .iter()
+            .filter_map(offer)
+            .chain(upstreams)
+            .chain(stored)
+            .collect()
     }
 
     /// Returns the connected peers.
     pub(super) fn connected(&self) -> Vec<PublicKey> {
-        self.network.connected()
+        let upstreams = self.upstreams.borrow();
+        let usable = upstreams
+            .iter()
+            .filter(|(_, upstream)| upstream.claims.is_some());
+        usable
+            .map(|(key, _)| *key)
+            .chain(self.network.connected())
+            .collect()
     }
 
     /// Returns the epoch that a peer claims.
     pub(super) fn epoch_of(&self, key: &PublicKey) -> Epoch {
+        if let Some((_, epoch)) = self
+            .upstreams
+            .borrow()
+            .get(key)
+            .and_then(|upstream| upstream.claims)
+        {
+            return epoch;
+        }
         let peers = self.network.peers();
         let peer = peers.iter().find(|peer| peer.key == *key);
         let status = peer.and_then(|peer| peer.status.as_ref());
@@ -123,6 +174,13 @@ impl Sources {
 
     /// Waits until a peer is connected. Returns `false` if the network ends first.
     pub(super) async fn wait_for(&self, key: PublicKey) -> bool {
+        if self.upstreams.borrow().contains_key(&key) {
+            let mut known = self.upstreams.subscribe();
+            return known
+                .wait_for(|all| all[&key].claims.is_some())
+                .await
+                .is_ok();
+        }
         let mut known = self.network.watch_peers();
         let connected =
             known.wait_for(|peers| peers.iter().any(|peer| peer.connected && peer.key == key));

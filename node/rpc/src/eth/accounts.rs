@@ -12,6 +12,7 @@ use crate::{
     Answer,
     call::RpcCall,
     error::{ErrorKind, RpcError},
+    forward,
     params::{AddressParam, BlockParam, HashParam, Params, Slot},
     state::{account_in, no_state},
 };
@@ -29,13 +30,13 @@ pub(crate) fn balance(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 }
 
 /// `eth_getTransactionCount`. `pending` counts the transactions that wait, too.
-pub(crate) fn transaction_count(rpc: &RpcCall, params: &Params<'_>) -> Answer {
+pub(crate) async fn transaction_count(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let AddressParam(address) = params.required(0)?;
     let block: BlockParam = params.optional(1)?.unwrap_or_default();
     // The pool first: what leaves it for a block in the meantime is then counted by the state.
     let waiting = match block {
-        BlockParam::Pending => rpc.context.txpool.pending_nonce(&address),
+        BlockParam::Pending => forward::pending_nonce(rpc, address).await?,
         _ => None,
     };
     let account = account_in(&*rpc.state(block)?, &address)?;

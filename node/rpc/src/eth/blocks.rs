@@ -8,12 +8,15 @@ use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_ledger::receipts::log_bytes;
 use serde_json::Value;
 
+use axolotl_ledger::Tx;
+
 use crate::{
     Answer,
     answers::AnswerBuffer,
     call::RpcCall,
     convert,
     error::RpcError,
+    forward,
     params::{BlockParam, HashParam, NumberOrTag, Params, Quantity},
     state::unreadable,
 };
@@ -115,18 +118,28 @@ fn raw_in(block: &BlockReader, index: usize) -> Result<Option<Bytes>, RpcError> 
 }
 
 /// `eth_getTransactionByHash`: of a block, or waiting.
-pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
-    if let Some(answer) = mined(rpc, hash)? {
+pub(crate) async fn transaction(rpc: &RpcCall, hash: B256) -> Answer {
+    mined_or_pooled(rpc, hash, mined, |rpc, tx| rpc.json(&convert::pending(tx))).await
+}
+
+/// Answers with a transaction of a block, or else of the pool.
+async fn mined_or_pooled(
+    rpc: &RpcCall,
+    hash: B256,
+    mined: fn(&RpcCall, &B256) -> Result<Option<AnswerBuffer>, RpcError>,
+    pooled: fn(&RpcCall, &Tx) -> Answer,
+) -> Answer {
+    let first = rpc.read(move |rpc| mined(rpc, &hash)).await;
+    if let Ok(Some(answer)) = first {
         return Ok(answer);
     }
-    if let Some(tx) = rpc.context.txpool.get(hash) {
-        return rpc.json(&convert::pending(&tx));
-    }
-    // It may have moved from the pool into a block between the two lookups.
-    match mined(rpc, hash)? {
-        Some(answer) => Ok(answer),
-        None => rpc.json(&Value::Null),
-    }
+    let waiting = Box::pin(forward::pooled(rpc, hash)).await;
+    rpc.read(move |rpc| match waiting {
+        Ok(Some(tx)) => pooled(rpc, &tx),
+        // It may have moved from the pool into a block between the two lookups.
+        none => mined(rpc, &hash)?.map_or_else(|| none.and_then(|_| rpc.json(&Value::Null)), Ok),
+    })
+    .await
 }
 
 fn mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
@@ -138,14 +151,14 @@ fn mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
 }
 
 /// `eth_getRawTransactionByHash`.
-pub(crate) fn raw_transaction(rpc: &RpcCall, hash: &B256) -> Answer {
-    if let Some(tx) = rpc.context.txpool.get(hash) {
-        return rpc.json(tx.raw());
-    }
-    let Some((block, index)) = rpc.read_transaction(hash)? else {
-        return rpc.json(&Value::Null);
+pub(crate) async fn raw_transaction(rpc: &RpcCall, hash: B256) -> Answer {
+    let mined = |rpc: &RpcCall, hash: &B256| {
+        let found = rpc.read_transaction(hash)?;
+        found
+            .map(|(block, index)| rpc.json(&raw_in(&block, index)?))
+            .transpose()
     };
-    rpc.json(&raw_in(&block, index)?)
+    mined_or_pooled(rpc, hash, mined, |rpc, tx| rpc.json(tx.raw())).await
 }
 
 /// `eth_getTransactionReceipt`: `null` until the transaction is final.

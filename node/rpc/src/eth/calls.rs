@@ -26,6 +26,7 @@ use crate::{
         fees::{covers, honour_quote, next_fee, suggested_tip},
         request::{BlockOverrides, Description, overrides_at},
     },
+    forward,
     params::{BlockParam, Params},
     state::{View, account_in},
 };
@@ -188,8 +189,16 @@ impl Call {
         })
     }
 
+    /// Returns the sender's next nonce by the pool, if [`Self::fill`] needs it.
+    pub(crate) async fn pending_nonce(&self, rpc: &RpcCall) -> Result<Option<u64>, RpcError> {
+        match self.request.nonce {
+            Some(_) => Ok(None),
+            None => forward::pending_nonce(rpc, self.request.from).await,
+        }
+    }
+
     /// `eth_fillTransaction`: adds nonce, fees and gas where they are missing.
-    pub(crate) fn fill(mut self, rpc: &RpcCall) -> Answer {
+    pub(crate) fn fill(mut self, rpc: &RpcCall, waiting: Option<u64>) -> Answer {
         let creates = self.request.to.is_none();
         let has_list = !self.request.authorization_list.is_empty();
         // Only a transaction of type 4 has an authorization list; any other one would silently lose it.
@@ -229,7 +238,6 @@ impl Call {
         }
         if self.request.nonce.is_none() {
             let from = self.request.from;
-            let waiting = rpc.context.txpool.pending_nonce(&from);
             let account = account_in(&*rpc.state(BlockParam::Latest)?, &from)?;
             let nonce = account.map_or(0, |account| account.nonce);
             self.request.nonce = Some(nonce.max(waiting.unwrap_or(0)));

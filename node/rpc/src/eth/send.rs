@@ -83,6 +83,9 @@ pub(crate) async fn accept_all(
     rpc: &RpcCall,
     raws: Vec<Bytes>,
 ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
+    if let Some(forwarder) = &rpc.forwarder {
+        return Box::pin(forwarder.send(rpc, raws)).await;
+    }
     let began = std::time::Instant::now();
     let (mut rooms, mut group) = (Vec::new(), Vec::new());
     let mut deadline: Option<Instant> = None;

@@ -7,6 +7,8 @@ use std::{
 
 use axolotl_common::registry_api::ReadLoad;
 
+use crate::followers::protocol;
+
 /// Most times that are kept between two reports: of more calls the newest count, which are enough for a 99th percentile.
 const MAX_TIMES: usize = 1_024;
 /// Beginning of the methods that hand in transactions: these go to validators.
@@ -31,7 +33,8 @@ impl ReadTimes {
 
     /// Adds a call, if it is a read.
     pub(super) fn add(&self, method: &str, took: Duration) {
-        if method.starts_with(SENDS) || method == STATUS {
+        // A follower's call waits for the next block, which would pass for a slow read.
+        if method.starts_with(SENDS) || [STATUS, protocol::METHOD].contains(&method) {
             return;
         }
         let mut window = self.window();

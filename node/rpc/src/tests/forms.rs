@@ -222,6 +222,7 @@ fn the_documentation_lists_every_method_and_its_test() {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let sources: String = [
         "calls",
+        "followers",
         "forms",
         "methods",
         "otterscan",

@@ -104,6 +104,17 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
             [],
         ),
         row(
+            "axolotl_sync",
+            "text",
+            // The request for the first block; then an unknown request, and a cut one.
+            [json!(["AQEAAAAAAAAAAQAAAA==", "follower"])],
+            [
+                (json!(["/w==", "follower"]), -32602),
+                (json!(["AQE=", "follower"]), -32602),
+                (json!([]), -32602),
+            ],
+        ),
+        row(
             "axolotl_approveChange",
             "bool",
             [json!([TOPIC, []])],

@@ -1,0 +1,109 @@
+//! The settings of a follower, and of a node that serves followers.
+
+use std::{fmt, path::PathBuf};
+
+use anyhow::{Context, ensure};
+use axolotl_common::tokens::ca_hash_in;
+use axolotl_service::{http_client::Trust, rpc_access::TokenFile, url_secrets};
+use axolotl_settings::{
+    Faults,
+    marks::{Input, Managed, Secret, Security},
+    value,
+};
+use clap::Args;
+use reqwest::Url;
+
+/// Each is asked once a second, and may have some large answers under way.
+const MAX_UPSTREAMS: usize = 8;
+
+/// Following, and being followed.
+#[derive(Args, Clone, Debug)]
+pub(super) struct FollowArgs {
+    /// Run as a follower of these gateways, nodes or followers: their JSON-RPC URLs, comma-separated, the preferred one first.
+    /// A follower verifies and executes every block, never votes, and needs no registry or peer port. Set GENESIS_HASH too.
+    #[arg(long, env = "FOLLOW", value_name = "URL", value_delimiter = ',', value_parser = upstream_url)]
+    #[arg(add = Secret, add = Managed::PerNode)]
+    follow: Vec<UpstreamUrl>,
+    /// File with the JSON-RPC token of the upstreams; `NAME:SECRET@` in a URL outranks it. Reloaded without a restart.
+    #[arg(long, env = "FOLLOW_TOKEN_FILE", add = Input::File, add = Security, add = Managed::PerNode)]
+    follow_token_file: Option<PathBuf>,
+    /// CA bundle (PEM) for HTTPS connections to the upstreams, beside the system's CAs. Reloaded without a restart.
+    #[arg(long, env = "FOLLOW_CA_FILE", add = Input::Reloaded, add = Security, add = Managed::PerNode)]
+    follow_ca_file: Option<PathBuf>,
+    /// Let followers sync from this node: `true` or `false`; if unset, followers and the nodes of a development chain do.
+    #[arg(long, env = "SERVE_FOLLOWERS", value_parser = value::boolean())]
+    pub(super) serve_followers: Option<bool>,
+}
+
+/// The URL of an upstream, which may have credentials.
+#[derive(Clone, PartialEq, Eq)]
+pub struct UpstreamUrl(pub(crate) Url);
+
+impl fmt::Debug for UpstreamUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&url_secrets::shown(self.0.as_str()))
+    }
+}
+
+fn upstream_url(text: &str) -> anyhow::Result<UpstreamUrl> {
+    const EXPECTED: &str = "expected the HTTP JSON-RPC address of a gateway or node, such as https://gateway.example:8545";
+    let url = Url::parse(text.trim()).ok().context(EXPECTED)?;
+    ensure!(matches!(url.scheme(), "http" | "https"), EXPECTED);
+    Ok(UpstreamUrl(url))
+}
+
+/// The upstreams of a follower, and how it calls them.
+#[derive(Clone, Debug)]
+pub struct FollowSettings {
+    /// The preferred one first; at least one.
+    pub upstreams: Vec<UpstreamUrl>,
+    /// The token for those without credentials in their URL.
+    pub token: Option<TokenFile>,
+    /// Whose certificates count.
+    pub trust: Trust,
+}
+
+impl FollowArgs {
+    pub(super) fn is_follower(&self) -> bool {
+        !self.follow.is_empty()
+    }
+
+    /// Returns the settings of a follower; `None` for any other node.
+    pub(super) fn settings(self, faults: &mut Faults) -> Option<FollowSettings> {
+        let mut upstreams = Vec::new();
+        for url in self.follow {
+            if !upstreams.contains(&url) {
+                upstreams.push(url);
+            }
+        }
+        if upstreams.len() > MAX_UPSTREAMS {
+            faults.add(format!(
+                "FOLLOW has {} URLs; specify at most {MAX_UPSTREAMS}",
+                upstreams.len()
+            ));
+        }
+        let own = self
+            .follow_ca_file
+            .map(|file| Trust::following(file, ca_hash_in));
+        let trust = match faults
+            .check_transient("FOLLOW_CA_FILE", own.transpose())
+            .flatten()
+        {
+            // Upstreams of several members may have a private CA or a public one.
+            Some(Trust::Reloaded(current)) => {
+                Trust::Reloaded(std::sync::Arc::new(move || current().with_system()))
+            }
+            _ => Trust::System,
+        };
+        let token = faults.load(
+            "FOLLOW_TOKEN_FILE",
+            self.follow_token_file.as_deref(),
+            TokenFile::open,
+        );
+        (!upstreams.is_empty()).then_some(FollowSettings {
+            upstreams,
+            token,
+            trust,
+        })
+    }
+}

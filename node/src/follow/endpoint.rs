@@ -1,0 +1,229 @@
+//! HTTP requests to one upstream. Each is bounded in time and size.
+
+use std::{fmt, net::IpAddr, time::Duration};
+
+use alloy_primitives::keccak256;
+use axolotl_common::{Hash, PublicKey};
+use axolotl_network::limits::MAX_SYNC_RESPONSE_BYTES;
+use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
+use axolotl_service::{
+    basic_auth,
+    http_client::{self, read_body},
+    rpc_access::TokenFile,
+    url_secrets::{self, Secrets},
+};
+use borsh::BorshDeserialize;
+use reqwest::{
+    StatusCode,
+    header::{AUTHORIZATION, HeaderValue},
+    redirect::Policy,
+};
+use serde::Deserialize;
+use serde_json::{Value, json, value::RawValue};
+
+use crate::config::{FollowSettings, UpstreamUrl};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An idle connection is closed before the upstream does it, which is after 30 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The largest answer of a peer, in Base64 and its envelope.
+pub(super) const MAX_SYNC_BYTES: usize = MAX_SYNC_RESPONSE_BYTES / 3 * 4 + (4 << 10);
+/// Longest code of a reason that is passed on.
+const MAX_REASON_BYTES: usize = 64;
+
+/// Why an upstream is of no use at present. No variant has a secret of its URL.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Trouble {
+    #[error("has not answered yet")]
+    Unheard,
+    #[error("is unreachable: {why}")]
+    Unreachable { why: String },
+    #[error("answers HTTP {status} ({quote:?})")]
+    Status { status: StatusCode, quote: String },
+    #[error("refuses the token: {message}; check FOLLOW_TOKEN_FILE")]
+    Unauthorized { message: String },
+    #[error("refuses: {}", .0.message)]
+    Refused(Refusal),
+    #[error("sends more than was asked for")]
+    TooLarge,
+    #[error("sends malformed responses")]
+    Malformed,
+    #[error("has another chain, with the genesis hash {0}")]
+    OtherChain(Hash),
+    #[error("is on another timeline")]
+    OtherTimeline,
+    #[error("withheld blocks that it announced")]
+    Withheld,
+    #[error("sent blocks or state that are not of this chain, or contradict TRUSTED_BLOCK")]
+    Invalid,
+}
+
+/// A JSON-RPC error, in a form that can be shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Refusal {
+    pub(super) code: i64,
+    pub(super) message: String,
+    pub(super) reason: Option<String>,
+}
+
+/// A response of JSON-RPC.
+#[derive(Deserialize)]
+pub(super) struct Response<'a> {
+    pub(super) id: Option<usize>,
+    #[serde(borrow)]
+    result: Option<&'a RawValue>,
+    #[serde(borrow)]
+    error: Option<ErrorObject<'a>>,
+}
+
+#[derive(Deserialize)]
+struct ErrorObject<'a> {
+    code: i64,
+    message: String,
+    #[serde(borrow)]
+    data: Option<&'a RawValue>,
+}
+
+/// What one request may take.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) time: Duration,
+    pub(super) bytes: usize,
+}
+
+pub(super) struct Endpoint {
+    http: reqwest::Client,
+    /// As it was given, without credentials.
+    url: String,
+    credentials: Option<HeaderValue>,
+    token: Option<TokenFile>,
+    secrets: Secrets,
+    /// This follower, by which a gateway chooses its node.
+    follower: String,
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&url_secrets::shown(&self.url))
+    }
+}
+
+pub(super) fn call(id: usize, method: &str, params: &Value) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
+}
+
+impl Endpoint {
+    pub(super) fn all(settings: &FollowSettings, follower: &str) -> reqwest::Result<Vec<Self>> {
+        let http = http_client::trusting(settings.trust.clone())
+            .no_proxy()
+            .redirect(Policy::none())
+            .tcp_nodelay(true)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build()?;
+        let endpoint = |UpstreamUrl(given): &UpstreamUrl| {
+            let (url, credentials) = basic_auth::split(given.as_str());
+            Self {
+                http: http.clone(),
+                url,
+                credentials,
+                token: settings.token.clone(),
+                secrets: Secrets::of(given),
+                follower: follower.to_owned(),
+            }
+        };
+        Ok(settings.upstreams.iter().map(endpoint).collect())
+    }
+
+    /// Returns the name under which sync knows it. It outlasts a restart, so that a state sync resumes.
+    pub(super) fn key(&self) -> PublicKey {
+        PublicKey(keccak256(&self.url).0)
+    }
+
+    /// Posts calls in the name of a `client`, and returns the body of the response.
+    pub(super) async fn post(
+        &self,
+        calls: &Value,
+        client: Option<IpAddr>,
+        bounds: Bounds,
+    ) -> Result<Vec<u8>, Trouble> {
+        let token = || Some(self.token.as_ref()?.outgoing()?.header());
+        let mut request = self.http.post(&self.url).json(calls).timeout(bounds.time);
+        if let Some(authorization) = self.credentials.clone().or_else(token) {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        if let Some(client) = client {
+            request = request.header("x-forwarded-for", client.to_string());
+        }
+        let unreachable = |error| Trouble::Unreachable {
+            why: self.secrets.hide(&http_client::root_cause(&error)),
+        };
+        let response = request.send().await.map_err(unreachable)?;
+        let status = response.status();
+        let body = read_body(response, bounds.bytes)
+            .await
+            .map_err(unreachable)?;
+        if status.is_success() {
+            return body.ok_or(Trouble::TooLarge);
+        }
+        let body = body.unwrap_or_default();
+        let refusal = serde_json::from_slice(&body)
+            .ok()
+            .and_then(|response| self.outcome(response).err());
+        let quote = refusal.map_or_else(|| self.secrets.quote(&body), |refusal| refusal.message);
+        Err(match status {
+            StatusCode::UNAUTHORIZED => Trouble::Unauthorized { message: quote },
+            status => Trouble::Status { status, quote },
+        })
+    }
+
+    pub(super) fn outcome<'a>(&self, response: Response<'a>) -> Result<&'a RawValue, Refusal> {
+        #[derive(Deserialize)]
+        struct Data {
+            reason: String,
+        }
+        let Some(ErrorObject {
+            code,
+            message,
+            data,
+        }) = response.error
+        else {
+            return Ok(response.result.unwrap_or(RawValue::NULL));
+        };
+        let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
+        Err(Refusal {
+            code,
+            message: self.secrets.quote(message.as_bytes()),
+            reason: data
+                .map(|data| data.reason)
+                .filter(|reason| reason.len() <= MAX_REASON_BYTES),
+        })
+    }
+
+    /// Returns the borsh form of the answer to a request.
+    pub(super) async fn sync_bytes(
+        &self,
+        request: &SyncRequest,
+        time: Duration,
+    ) -> Result<Vec<u8>, Trouble> {
+        let call = call(
+            1,
+            METHOD,
+            &json!([protocol::encode(request), self.follower]),
+        );
+        let bytes = MAX_SYNC_BYTES;
+        let body = self.post(&call, None, Bounds { time, bytes }).await?;
+        let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
+        let result = self.outcome(response).map_err(Trouble::Refused)?;
+        let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;
+        protocol::bytes_of(&text).ok_or(Trouble::Malformed)
+    }
+
+    pub(super) async fn sync<T: BorshDeserialize>(
+        &self,
+        request: &SyncRequest,
+        time: Duration,
+    ) -> Result<T, Trouble> {
+        borsh::from_slice(&self.sync_bytes(request, time).await?).map_err(|_| Trouble::Malformed)
+    }
+}

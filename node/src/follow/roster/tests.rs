@@ -1,0 +1,130 @@
+use proptest::prelude::*;
+
+use super::*;
+
+fn at(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+/// Notes these heads, and returns the primary.
+fn step(roster: &mut Roster, ms: u64, own: u64, heads: &[Option<u64>]) -> usize {
+    for (index, head) in heads.iter().enumerate() {
+        roster.note(index, head.map(Height).ok_or(Trouble::Malformed), at(ms));
+    }
+    roster.review(Height(own), at(ms));
+    roster.primary()
+}
+
+#[test]
+fn a_failed_primary_is_replaced_at_once_and_returns_when_it_is_steady() {
+    let mut roster = Roster::new(3);
+    for (ms, first, expected) in [
+        (0, Some(5), 0),
+        (1_000, None, 1),
+        (2_000, Some(5), 1),
+        (30_999, Some(5), 1),
+        (31_000, Some(5), 0),
+    ] {
+        assert_eq!(
+            step(&mut roster, ms, 5, &[first, Some(5), Some(5)]),
+            expected,
+            "at {ms} ms"
+        );
+    }
+}
+
+#[test]
+fn the_first_upstream_has_a_moment_for_its_first_answer() {
+    let mut roster = Roster::new(2);
+    for (ms, expected) in [(10, None), (1_500, Some(1))] {
+        roster.note(1, Ok(Height(5)), at(ms));
+        assert_eq!(roster.review(Height(5), at(ms)), expected);
+    }
+}
+
+#[test]
+fn only_verified_blocks_show_that_a_primary_has_stalled() {
+    let mut roster = Roster::new(2);
+    // A claim alone moves nothing.
+    assert_eq!(step(&mut roster, 0, 5, &[Some(5), Some(900)]), 0);
+    assert_eq!(step(&mut roster, 9_000, 5, &[Some(5), Some(900)]), 0);
+    // Nor does a primary that trails by a block.
+    for second in 10..20 {
+        assert_eq!(
+            step(
+                &mut roster,
+                second * 1_000,
+                second,
+                &[Some(second - 1), Some(second)]
+            ),
+            0
+        );
+    }
+    assert_eq!(step(&mut roster, 20_000, 20, &[Some(19), Some(20)]), 0);
+    assert_eq!(step(&mut roster, 21_500, 21, &[Some(19), Some(21)]), 1);
+}
+
+#[test]
+fn a_liar_is_shunned_for_longer_each_time_and_does_not_return_as_the_primary() {
+    let (mut roster, mut now, mut bans) = (Roster::new(2), 0, Vec::new());
+    for _ in 0..8 {
+        for _ in 0..3 {
+            roster.strike(0, Trouble::Invalid, at(now));
+        }
+        assert_eq!(step(&mut roster, now, 5, &[Some(5), Some(5)]), 1);
+        assert_eq!(Vec::from_iter(roster.usable()), [1]);
+        bans.push(roster.shunned_for(0, at(now)).as_secs());
+        now += bans.last().unwrap() * 1_000;
+    }
+    assert_eq!(bans, [1, 2, 4, 8, 16, 32, 60, 60]);
+    assert_eq!(step(&mut roster, now + 60_000, 5, &[Some(5), Some(5)]), 1);
+    // It still serves when nobody else does.
+    assert_eq!(step(&mut roster, now + 61_000, 5, &[Some(5), None]), 0);
+}
+
+/// What a faulty upstream does for some rounds.
+#[derive(Clone, Copy, Debug)]
+enum Conduct {
+    Serves,
+    Stalls,
+    Fails,
+    Lies,
+}
+
+fn conduct() -> impl Strategy<Value = Conduct> {
+    use Conduct::{Fails, Lies, Serves, Stalls};
+    prop::sample::select(&[Serves, Stalls, Fails, Lies][..])
+}
+
+proptest! {
+    /// Each round takes half a second, and adds a block.
+    #[test]
+    fn beside_one_honest_upstream_the_primary_is_never_far_behind(
+        honest in 0..4usize,
+        phases in prop::collection::vec((prop::array::uniform4(conduct()), 1..80u64), 1..20),
+    ) {
+        let (mut roster, mut heads, mut round) = (Roster::new(4), [0; 4], 0);
+        for (mut conducts, rounds) in phases {
+            conducts[honest] = Conduct::Serves;
+            for _ in 0..rounds {
+                round += 1;
+                let now = at(500 * round);
+                for (index, conduct) in conducts.into_iter().enumerate() {
+                    match conduct {
+                        Conduct::Serves => {
+                            heads[index] = round;
+                            roster.note(index, Ok(Height(round)), now);
+                        }
+                        Conduct::Stalls => roster.note(index, Ok(Height(heads[index])), now),
+                        Conduct::Fails => roster.note(index, Err(Trouble::Malformed), now),
+                        Conduct::Lies => roster.strike(index, Trouble::Invalid, now),
+                    }
+                }
+                roster.review(Height(round), now);
+                let head = roster.head_of(roster.primary());
+                prop_assert!(head.is_ok_and(|head| round - head.0 <= 3), "round {}: {:?}", round, roster);
+                prop_assert!(roster.usable().all(|index| roster.shunned_for(index, now).is_zero()));
+            }
+        }
+    }
+}

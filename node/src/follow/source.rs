@@ -1,0 +1,164 @@
+//! An upstream as a source of sync, backfill and repair, which verify all that it gives.
+
+use std::{fmt, sync::Arc};
+
+use alloy_primitives::Bytes;
+use axolotl_chain::{ServedBlock, SnapshotRequest};
+use axolotl_common::{Height, PublicKey};
+use axolotl_engine::sync::{Answer, Source, SourceError};
+use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
+use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT};
+use axolotl_rpc::{ErrorKind, followers::protocol::SyncRequest};
+use borsh::BorshDeserialize;
+use reqwest::StatusCode;
+use tokio::sync::Semaphore;
+
+use super::{
+    Follower,
+    endpoint::{Endpoint, Trouble},
+};
+
+/// Requests to one upstream at a time, which bounds the memory of its answers. It serves only half as many at once.
+const MAX_OPEN: usize = 4;
+
+pub(super) struct UpstreamSource {
+    follower: Arc<Follower>,
+    index: usize,
+    open: Semaphore,
+}
+
+pub(super) fn sync_block(served: ServedBlock) -> SyncBlock {
+    SyncBlock {
+        records: served.records,
+        block: served.block.into(),
+        proof: served.proof,
+    }
+}
+
+impl UpstreamSource {
+    pub(super) fn new(follower: Arc<Follower>, index: usize) -> Self {
+        Self {
+            follower,
+            index,
+            open: Semaphore::new(MAX_OPEN),
+        }
+    }
+
+    fn endpoint(&self) -> &Endpoint {
+        &self.follower.upstreams[self.index].endpoint
+    }
+
+    /// Shuns the upstream, and has its task withdraw it from sync.
+    pub(super) fn strike(&self, trouble: Trouble) {
+        self.follower
+            .roster()
+            .strike(self.index, trouble, self.follower.now());
+        self.follower.upstreams[self.index].changed.notify_one();
+    }
+
+    fn failure(&self, trouble: Trouble) -> SourceError {
+        let is_busy = match &trouble {
+            Trouble::Refused(refusal) => refusal.code == ErrorKind::Limit as i64,
+            Trouble::Status { status, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
+            _ => false,
+        };
+        if matches!(trouble, Trouble::TooLarge | Trouble::Malformed) {
+            self.strike(trouble.clone());
+        }
+        match is_busy {
+            true => RequestError::Busy.into(),
+            false => SourceError::Other(Arc::new(trouble)),
+        }
+    }
+
+    /// Returns the borsh form of an answer; `None` if the upstream lacks the block.
+    async fn ask(&self, request: SyncRequest) -> Result<Option<Vec<u8>>, SourceError> {
+        let _place = self.open.acquire().await;
+        match self.endpoint().sync_bytes(&request, SYNC_TIMEOUT).await {
+            Err(Trouble::Refused(refusal)) if refusal.reason.as_deref() == Some(BLOCK_NOT_HELD) => {
+                Ok(None)
+            }
+            answer => answer.map(Some).map_err(|trouble| self.failure(trouble)),
+        }
+    }
+
+    /// Asks for a list. Its length is checked first, since short items take more memory than bytes.
+    async fn list<T: BorshDeserialize>(
+        &self,
+        request: SyncRequest,
+        most: u32,
+    ) -> Result<Vec<T>, SourceError> {
+        let Some(bytes) = self.ask(request).await? else {
+            return Ok(Vec::new());
+        };
+        if bytes
+            .first_chunk()
+            .is_some_and(|length| u32::from_le_bytes(*length) > most)
+        {
+            return Err(self.failure(Trouble::TooLarge));
+        }
+        borsh::from_slice(&bytes).map_err(|_| self.failure(Trouble::Malformed))
+    }
+
+    fn block_list(&self, request: SyncRequest, most: u32) -> Answer<'_, Vec<SyncBlock>> {
+        Box::pin(async move {
+            Ok(self
+                .list(request, most)
+                .await?
+                .into_iter()
+                .map(sync_block)
+                .collect())
+        })
+    }
+}
+
+impl fmt::Display for UpstreamSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.endpoint().fmt(f)
+    }
+}
+
+impl Source for UpstreamSource {
+    fn peer(&self) -> Option<PublicKey> {
+        Some(self.endpoint().key())
+    }
+
+    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+        self.block_list(SyncRequest::Blocks(first, count), count)
+    }
+
+    fn old_blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+        self.block_list(SyncRequest::OldBlocks(first, count), count)
+    }
+
+    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>> {
+        Box::pin(async move {
+            let receipts: Vec<Vec<u8>> = self
+                .list(SyncRequest::Receipts(first, count), count)
+                .await?;
+            Ok(receipts.into_iter().map(Bytes::from).collect())
+        })
+    }
+
+    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let request =
+                SnapshotRequest::try_from_slice(&request).expect("state sync has encoded it");
+            let answer = self
+                .ask(SyncRequest::State(request))
+                .await?
+                .map(Bytes::from);
+            // The first byte is the tag of an `Option`.
+            Ok(answer
+                .filter(|bytes| bytes.first() == Some(&1))
+                .map(|bytes| bytes.slice(1..)))
+        })
+    }
+
+    fn charge(&self, fault: Fault) {
+        self.strike(match fault {
+            Fault::Unanswered => Trouble::Withheld,
+            _ => Trouble::Invalid,
+        });
+    }
+}

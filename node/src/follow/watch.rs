@@ -1,0 +1,232 @@
+//! Asks each upstream for its head. The primary's answer waits for the next blocks, and brings them.
+
+use std::{sync::Arc, time::Duration};
+
+use axolotl_chain::Chain;
+use axolotl_engine::sync::{Applier, Sources, SyncHandle, UpstreamOffer};
+use axolotl_rpc::followers::protocol::{
+    Announcement, MAX_NEW_BLOCKS, MAX_TIMELINE_RECORDS, SyncRequest,
+};
+use axolotl_storage::DataDir;
+use futures::future::try_join_all;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{
+    Follower,
+    endpoint::{Endpoint, Trouble},
+    source::{UpstreamSource, sync_block},
+};
+
+/// Time for the primary's answer: its wait of 4 s, and the largest block on a slow line.
+const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Least interval between requests that brought no block: to the primary, and to any other upstream.
+const PRIMARY_INTERVAL: Duration = Duration::from_millis(250);
+const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The parts of the node that get what upstreams announce.
+pub(crate) struct Parts {
+    pub(crate) chain: Chain,
+    pub(crate) data: Arc<DataDir>,
+    pub(crate) sync: SyncHandle,
+    pub(crate) sources: Sources,
+    pub(crate) applier: Arc<dyn Applier>,
+}
+
+/// Runs until the node ends.
+pub(crate) async fn run(follower: Arc<Follower>, node: Parts) -> anyhow::Result<()> {
+    let node = Arc::new(node);
+    let watch = |index| Watch {
+        source: Arc::new(UpstreamSource::new(Arc::clone(&follower), index)),
+        follower: &follower,
+        index,
+        node: &node,
+    };
+    let watches = (0..follower.upstreams.len()).map(|index| watch(index).run());
+    try_join_all(watches).await.map(drop)
+}
+
+/// The task of one upstream.
+struct Watch<'a> {
+    follower: &'a Arc<Follower>,
+    index: usize,
+    source: Arc<UpstreamSource>,
+    node: &'a Arc<Parts>,
+}
+
+impl Watch<'_> {
+    fn endpoint(&self) -> &Endpoint {
+        &self.follower.upstreams[self.index].endpoint
+    }
+
+    async fn run(self) -> anyhow::Result<()> {
+        let (changed, mut logged) = (
+            &self.follower.upstreams[self.index].changed,
+            Some(Trouble::Unheard),
+        );
+        loop {
+            let shunned = self
+                .follower
+                .roster()
+                .shunned_for(self.index, self.follower.now());
+            if !shunned.is_zero() {
+                self.publish(None, &mut logged);
+                sleep(shunned).await;
+            }
+            let (began, before) = (Instant::now(), self.node.chain.head().height());
+            let is_primary = self.follower.roster().primary() == self.index;
+            let outcome = tokio::select! {
+                outcome = self.poll(is_primary) => outcome?,
+                () = changed.notified() => continue,
+            };
+            let head = outcome.as_ref().map(|(announced, _)| announced.height);
+            self.follower.roster().note(
+                self.index,
+                head.map_err(Trouble::clone),
+                self.follower.now(),
+            );
+            self.publish(
+                outcome.as_ref().ok().map(|(announced, _)| announced),
+                &mut logged,
+            );
+            let interval = match outcome {
+                Ok((_, true)) if self.node.chain.head().height() > before => continue,
+                _ if is_primary => PRIMARY_INTERVAL,
+                _ => STANDBY_INTERVAL,
+            };
+            tokio::select! {
+                () = sleep_until(began + interval) => {}
+                () = changed.notified() => {}
+            }
+        }
+    }
+
+    /// Asks for the head, and applies what comes with it. Returns the announcement, and whether it had blocks. The outer error
+    /// ends the node.
+    async fn poll(
+        &self,
+        is_primary: bool,
+    ) -> anyhow::Result<Result<(Announcement, bool), Trouble>> {
+        if self.follower.abandonment.is_proven() {
+            return Ok(Err(Trouble::OtherTimeline));
+        }
+        let mut announced = match self.ask(is_primary).await {
+            Ok(announced) => announced,
+            Err(trouble) => {
+                if matches!(trouble, Trouble::TooLarge | Trouble::Malformed) {
+                    self.source.strike(trouble.clone());
+                }
+                return Ok(Err(trouble));
+            }
+        };
+        let (timeline, blocks) = (
+            std::mem::take(&mut announced.timeline),
+            std::mem::take(&mut announced.blocks),
+        );
+        let has_blocks = !blocks.is_empty();
+        if timeline.is_empty() && !has_blocks {
+            return Ok(Ok((announced, false)));
+        }
+        let (follower, node) = (Arc::clone(self.follower), Arc::clone(self.node));
+        let take = move || -> anyhow::Result<Result<(), Trouble>> {
+            if follower
+                .abandonment
+                .examine(&node.chain, &node.data, timeline)?
+            {
+                return Ok(Err(Trouble::OtherTimeline));
+            }
+            match node
+                .applier
+                .apply(blocks.into_iter().map(sync_block).collect())
+            {
+                // Before the claim, or sync would fetch these blocks again.
+                Ok(height) => node.sync.committed(height),
+                Err(error) if error.is_peer_fault() => {
+                    tracing::warn!(%error, "rejected a block from an upstream");
+                    return Ok(Err(Trouble::Invalid));
+                }
+                // The engine reports why it has stopped.
+                Err(_) => {}
+            }
+            Ok(Ok(()))
+        };
+        let taken = spawn_blocking(take).await??;
+        if taken == Err(Trouble::Invalid) {
+            self.source.strike(Trouble::Invalid);
+        }
+        Ok(taken.map(|()| (announced, has_blocks)))
+    }
+
+    async fn ask(&self, is_primary: bool) -> Result<Announcement, Trouble> {
+        let (chain, head) = (&self.node.chain, self.node.chain.head());
+        // The first answer must not wait, or the node would be unready for seconds on an idle chain.
+        let is_heard = self.follower.roster().head_of(self.index).is_ok();
+        let wants_blocks = is_primary && is_heard && !chain.lacks_state();
+        let request = SyncRequest::Head {
+            height: head.height(),
+            epoch: head.validators.epoch(),
+            wants_blocks,
+        };
+        let time = if wants_blocks {
+            PRIMARY_TIMEOUT
+        } else {
+            STANDBY_TIMEOUT
+        };
+        let announced: Announcement = self.endpoint().sync(&request, time).await?;
+        let most_blocks = if wants_blocks {
+            MAX_NEW_BLOCKS as usize
+        } else {
+            0
+        };
+        if announced.genesis != chain.spec().chain.genesis {
+            Err(Trouble::OtherChain(announced.genesis))
+        } else if announced.blocks.len() > most_blocks
+            || announced.timeline.len() > MAX_TIMELINE_RECORDS
+        {
+            Err(Trouble::TooLarge)
+        } else {
+            Ok(announced)
+        }
+    }
+
+    /// Passes the upstream's standing on to sync and to the log, and reviews who is the primary.
+    fn publish(&self, announced: Option<&Announcement>, logged: &mut Option<Trouble>) {
+        let (follower, upstream, key) = (self.follower, self.endpoint(), self.endpoint().key());
+        let own = self.node.chain.head().height();
+        let mut roster = follower.roster();
+        let (trouble, primary) = (
+            roster.head_of(self.index).err().cloned(),
+            roster.review(own, follower.now()),
+        );
+        drop(roster);
+        let announced = announced.filter(|_| trouble.is_none());
+        let offer = UpstreamOffer {
+            source: Arc::clone(&self.source) as _,
+            claims: announced.map(|announced| (announced.oldest, announced.epoch)),
+        };
+        self.node.sources.set_upstream(key, offer);
+        match announced {
+            Some(announced) => self
+                .node
+                .sync
+                .peer_height(key, announced.height, announced.oldest),
+            None => self.node.sync.peer_gone(key),
+        }
+        // The kind decides, since an upstream chooses the text.
+        let kind = |trouble: &Option<Trouble>| trouble.as_ref().map(std::mem::discriminant);
+        if kind(&trouble) != kind(logged) {
+            match &trouble {
+                Some(trouble) => tracing::warn!(%upstream, "this upstream {trouble}"),
+                None => tracing::info!(%upstream, "this upstream is responding"),
+            }
+            *logged = trouble;
+        }
+        if let Some(primary) = primary.map(|index| &follower.upstreams[index]) {
+            tracing::info!(upstream = %primary.endpoint, "failing over to this upstream");
+            primary.changed.notify_one();
+        }
+    }
+}
