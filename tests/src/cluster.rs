@@ -255,6 +255,20 @@ impl Cluster {
         port: u16,
         more: &[(&str, &str)],
     ) -> anyhow::Result<JsonRpc> {
+        self.spawn_gateway(port, more)?;
+        let client = JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?;
+        wait::until("the gateway", START, async || {
+            Ok(client.block_number().await?)
+        })
+        .await?;
+        Ok(client)
+    }
+
+    /// As [`Self::start_gateway_with`], without waiting: for a gateway that refuses plain clients.
+    ///
+    /// # Errors
+    /// When its program is missing.
+    pub fn spawn_gateway(&mut self, port: u16, more: &[(&str, &str)]) -> anyhow::Result<()> {
         let mut env = vec![
             ("GATEWAY_PORT".to_owned(), port.to_string()),
             ("REGISTRY_URL".to_owned(), self.registry_url()),
@@ -266,12 +280,7 @@ impl Cluster {
         );
         let child = self.spawn(&binaries::axolotl()?, &["gateway"], &env, "gateway.log")?;
         self.hands.push(child);
-        let client = JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?;
-        wait::until("the gateway", START, async || {
-            Ok(client.block_number().await?)
-        })
-        .await?;
-        Ok(client)
+        Ok(())
     }
 
     /// Kills the registry (-9); its nodes go on.

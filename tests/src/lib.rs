@@ -30,6 +30,7 @@ pub mod ethers;
 pub mod events;
 pub mod files;
 pub mod filled;
+pub mod followers;
 pub mod hands;
 pub mod hangs;
 pub mod hostile;

@@ -26,6 +26,7 @@ mod docker_restore;
 mod docker_settings;
 mod docker_upgrade;
 mod figures;
+mod followers;
 mod gateway;
 mod gateway_subscriptions;
 mod idle_chain;

@@ -1,0 +1,79 @@
+//! `axolotl node --follow` on real processes.
+//!
+//! | Module | Covers |
+//! |---|---|
+//! | `tiers` | twenty followers in two tiers, on a chain with owners, TLS and tokens (`consortium`) |
+//! | `lies` | an upstream that alters its answers, stalls or sends without end (`proxy`) |
+//! | `wallet` | what a follower forwards: transactions, pending nonces, the pool, subscriptions |
+//! | `joining` | state sync, backfill, restarts, and what a new follower trusts |
+//! | `access` | who is served, and the settings that a follower refuses |
+//! | `timelines` | a chain that was restarted below a follower's head, or that halts |
+
+mod access;
+mod consortium;
+mod joining;
+mod lies;
+mod proxy;
+mod tiers;
+mod timelines;
+mod wallet;
+
+use std::slice;
+
+use anyhow::{Context, bail, ensure};
+use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
+use axolotl_client::json_rpc::JsonRpc;
+use axolotl_rpc::followers::protocol::{MAX_NEW_BLOCKS, METHOD, SyncRequest, decode, encode};
+use axolotl_tests::{Cluster, Load, Timers, checks, cluster::START, wait};
+use serde_json::{Value, json};
+
+/// A chain of this height is too long for an announcement to bring a new follower its blocks.
+const LONG: u64 = MAX_NEW_BLOCKS + 16;
+/// The least lag at which `SYNC=snapshot` copies a state.
+const STATE_SYNC_LAG: u64 = 8;
+
+/// Returns the `timing` of a genesis with a block each second, no pause under load, and the veto of the short timers.
+fn timing() -> Value {
+    json!({ "emptyBlockIntervalMs": 1_000, "sealVetoMs": 5_000 })
+}
+
+/// Starts a development chain with [`timing`].
+async fn start_chain(nodes: usize) -> anyhow::Result<Cluster> {
+    Cluster::start_with_template(nodes, Timers::Short, |template| {
+        template["axolotl"] = json!({ "timing": timing(), "development": true });
+    })
+    .await
+}
+
+/// Sends transfers until the chain is [`LONG`].
+async fn grow(node: &JsonRpc) -> anyhow::Result<()> {
+    let traffic = Load::start(slice::from_ref(node), 1).await?;
+    traffic.unthrottle();
+    checks::reach(node, LONG).await?;
+    traffic.stop().await.map(drop)
+}
+
+/// Sends a request as a follower does; returns the encoded answer.
+async fn ask(node: &JsonRpc, request: &SyncRequest) -> anyhow::Result<String> {
+    Ok(node.get(METHOD, json!([encode(request), "test"])).await?)
+}
+
+/// Waits until a node serves a state that a new follower takes. Asking for one makes the node write a checkpoint.
+async fn wait_for_state(node: &JsonRpc) -> anyhow::Result<()> {
+    wait::until(&format!("a state at {}", node.url()), START, async || {
+        let answer = ask(node, &SyncRequest::State(SnapshotRequest::Head(None))).await?;
+        let answer: Option<SnapshotAnswer> = decode(&answer).context("an undecodable answer")?;
+        let Some(SnapshotAnswer::Head(served)) = answer else {
+            bail!("none is served");
+        };
+        let certificate = served.proof.certificate().context("an adopted block")?;
+        let (height, epoch) = (certificate.height.0, certificate.epoch.0);
+        let status = node.call("axolotl_status", json!([])).await?;
+        ensure!(
+            height >= STATE_SYNC_LAG && status["epoch"].as_u64() == Some(epoch),
+            "that of block {height} in epoch {epoch}"
+        );
+        Ok(())
+    })
+    .await
+}
