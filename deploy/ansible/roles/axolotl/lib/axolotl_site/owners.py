@@ -29,7 +29,7 @@ def check_template(template: str, own: str) -> None:
     owners = named_in(template)
     if owners and not own:
         raise SiteError("axolotl_genesis: the template names owners, so set axolotl_owner and axolotl_owner_key (docs/consortium.md).")
-    if own and own not in [introduction(one.get("name"), one.get("key"), ",".join(one.get("validators", []))) for one in owners]:
+    if own and own not in [introduction(one.get("name", ""), one.get("key", ""), ",".join(one.get("validators", []))) for one in owners]:
         raise SiteError(f"axolotl_genesis: the template must be written with this site's owner.txt: {own.strip()}")
 
 
