@@ -264,7 +264,6 @@ impl Copier {
         if self.chain.lacks_state() {
             session.check_genesis(self.chain.spec()).await?;
         }
-        self.check_trusted(session, &head).await?;
         let walk = self.walk(session, &head, trusted).await?;
         let receipts = session.receipts(height).await?;
         let of_head = receipts
@@ -306,7 +305,9 @@ impl Copier {
 
     /// Checks that the block whose state is served stands above the one that the operator trusts, by all blocks between them.
     async fn check_trusted(&self, session: &Session, head: &RawBlock) -> Result<(), Failure> {
-        let Some(trusted) = self.trust.block() else {
+        // A chain that has passed the block is a later anchor, and the blocks since then may be pruned, or millions.
+        let own = self.chain.head().height();
+        let Some(trusted) = self.trust.block().filter(|trusted| own <= trusted.height) else {
             return Ok(());
         };
         let served = head.proof.height();
@@ -314,7 +315,9 @@ impl Copier {
             return Err(Failure::BelowTrusted(trusted.height));
         }
         let mut lineage = Lineage::new(trusted.height, trusted.hash);
+        let mut speed = Speed::of(session);
         while lineage.height() < served {
+            speed.check(session)?;
             let (next, left) = (lineage.height().next(), served.0 - lineage.height().0);
             let count = left.min(MAX_SYNC_BLOCKS as u64);
             let blocks = session.blocks(next, count as u32).await?;
@@ -367,6 +370,8 @@ impl Copier {
                 trusted,
             }));
         }
+        // Only now is the served height proven. Before, a peer could send unsigned headers without end.
+        self.check_trusted(session, head).await?;
         let mut walk = EpochWalk::new(self.chain.clone()).through(blocks);
         while let Some(blocks) = session.epochs(served, walk.height()).await? {
             speed.check(session)?;

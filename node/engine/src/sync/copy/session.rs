@@ -109,7 +109,10 @@ impl Session {
         count: u32,
     ) -> Result<Vec<SyncBlock>, Failure> {
         let blocks = repeat_declined(|| self.source.blocks(first, count)).await;
-        blocks.map_err(Failure::Request)
+        let blocks = blocks.map_err(Failure::Request)?;
+        let bytes: usize = blocks.iter().map(|one| one.block.len()).sum();
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+        Ok(blocks)
     }
 
     pub(super) async fn receipts(&self, block: Height) -> Result<Option<Bytes>, Failure> {
