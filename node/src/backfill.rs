@@ -41,7 +41,7 @@ const RESERVE_BYTES: u64 = 1 << 30;
 pub(crate) async fn run(node: Arc<Node>, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
     loop {
         sleep(INTERVAL).await;
-        let is_behind = node.sync.status().borrow().syncing;
+        let is_behind = node.is_syncing();
         let (oldest, head) = (node.chain.oldest_block(), node.chain.head().height());
         // Above the head there is a block whose state was not adopted yet.
         if !is_behind && oldest <= head && oldest > node.floor() {

@@ -331,9 +331,9 @@ impl NodeArgs {
     fn check_follower(&self, has_genesis: bool, faults: &mut Faults) {
         if !has_genesis && self.genesis_hash.is_none() && self.trusted_block.is_none() {
             faults.conflict(
-                &["FOLLOW", "GENESIS_HASH"],
-                "FOLLOW needs GENESIS_HASH, or an upstream could give this node any chain; the chain's operator gets it from \
-                 `axolotl genesis show`",
+                &["FOLLOW", "GENESIS_HASH", "TRUSTED_BLOCK"],
+                "FOLLOW needs GENESIS_HASH or TRUSTED_BLOCK, or an upstream could give this node any chain; the hash is in the output of \
+                 `axolotl genesis show genesis.json`",
             );
         }
         for (name, is_set, remedy) in [

@@ -103,12 +103,7 @@ impl Node {
         // would wait for ever behind a writer that waits for its release.
         let damaged_blocks = self.chain.damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
-        let readiness = self.readiness();
-        let syncing = match self.follower {
-            // Any upstream can keep sync busy with a claim.
-            Some(_) => readiness.lacks_blocks() || self.chain.lacks_state(),
-            None => self.sync.status().borrow().syncing,
-        };
+        let (readiness, syncing) = (self.readiness(), self.is_syncing());
         let halted = self.progress.borrow().halted.clone();
         let hung = self.engine.is_hung().then_some(Unfitness::Hung);
         NodeSelfStatus {
@@ -264,6 +259,15 @@ impl Node {
     /// Returns whether blocks that the node is to hold are missing below its oldest one. What it has dropped it does not lack.
     pub(crate) fn lacks_history(&self) -> bool {
         self.chain.oldest_block() > self.floor()
+    }
+
+    /// Returns whether the chain has newer blocks than this node.
+    pub(crate) fn is_syncing(&self) -> bool {
+        match self.follower {
+            // Any upstream can keep sync busy with a claim.
+            Some(_) => self.readiness().lacks_blocks() || self.chain.lacks_state(),
+            None => self.sync.status().borrow().syncing,
+        }
     }
 
     /// Returns what the node fetches from its peers, if it is behind or lacks older blocks.

@@ -77,7 +77,7 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     } = request
     {
         if wants_blocks {
-            await_head(rpc, height, epoch).await?;
+            await_head(rpc, height, epoch).await;
         }
         return rpc.read(move |rpc| reply(rpc, request)).await;
     }
@@ -98,19 +98,16 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 }
 
 /// Waits until the head is beyond the follower's, but not for long.
-async fn await_head(rpc: &RpcCall, height: Height, epoch: Epoch) -> Result<(), RpcError> {
-    let _place = rpc.followers.waiting.try_acquire().map_err(|_| {
-        RpcError::limit(
-            "limit exceeded: this node has too many followers; follow another one, or a follower"
-                .into(),
-        )
-    })?;
+async fn await_head(rpc: &RpcCall, height: Height, epoch: Epoch) {
+    // Beyond the limit, followers poll.
+    let Ok(_place) = rpc.followers.waiting.try_acquire() else {
+        return;
+    };
     let mut heads = rpc.chain().subscribe();
     let is_newer = |head: &Arc<Head>| head.height() > height || head.validators.epoch() > epoch;
     let time = HEAD_TIMEOUT.min(rpc.call_deadline.left().saturating_sub(ANSWER_TIME));
     let newer = async { heads.wait_for(is_newer).await.is_ok() };
     rpc.closing.run_until_cancelled(timeout(time, newer)).await;
-    Ok(())
 }
 
 fn reply(rpc: &RpcCall, request: SyncRequest) -> Answer {

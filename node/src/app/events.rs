@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use alloy_primitives::Bytes;
 use anyhow::bail;
-use axolotl_chain::{Chain, RawBlock, Rejection, Requester, StorageError, TrustedBlock};
+use axolotl_chain::{Chain, Lineage, RawBlock, Rejection, Requester, StorageError, TrustedBlock};
 use axolotl_common::{Hash, Height, recovery::SealNote};
 use axolotl_consensus::{SignedVote, Testimony};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
@@ -142,7 +142,7 @@ impl Applier for SyncedChain {
         let contradicted = self.trusted.filter(|trusted| {
             let is_other = |block: &SyncBlock| {
                 block.height() == trusted.height
-                    && block.proof.block() != Some(Hash(trusted.hash.0))
+                    && !Lineage::new(trusted.height, trusted.hash).ends_with(&block.block)
             };
             blocks.iter().any(is_other)
         });

@@ -192,11 +192,17 @@ impl Services {
             metrics: consensus.meters.rpc.clone(),
         };
         let tls = config.rpc_tls.clone();
-        let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
-        let server =
-            server_runtime::run("json-rpc", server_runtime::rpc_threads(), listener, serve);
+        // A follower's blocks below the trusted one may still turn out to be false.
+        let trusted = config.follow.as_ref().and(config.trusted_block);
+        let lowest = trusted.map(|trusted| trusted.height).unwrap_or_default();
+        let mut heads = storage.chain.subscribe();
         let serving = self.answered.clone().drop_guard();
-        self.tasks.spawn(async {
+        self.tasks.spawn(async move {
+            let proven = async { heads.wait_for(|head| head.height() >= lowest).await.is_ok() };
+            shutdown.run_until_cancelled(proven).await;
+            let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
+            let server =
+                server_runtime::run("json-rpc", server_runtime::rpc_threads(), listener, serve);
             let outcome = server.await.context("JSON-RPC failed");
             drop(serving);
             outcome

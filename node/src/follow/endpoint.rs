@@ -28,6 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest answer of a peer, in Base64 and its envelope.
 pub(super) const MAX_SYNC_BYTES: usize = MAX_SYNC_RESPONSE_BYTES / 3 * 4 + (4 << 10);
+/// Bytes of an error in which the token is hidden: more than are quoted.
+const SEARCHED_BYTES: usize = 8 << 10;
 /// Longest code of a reason that is passed on.
 const MAX_REASON_BYTES: usize = 64;
 
@@ -40,6 +42,8 @@ pub(super) enum Trouble {
     Unreachable { why: String },
     #[error("answers HTTP {status} ({quote:?})")]
     Status { status: StatusCode, quote: String },
+    #[error("answers HTTP {0}; FOLLOW needs the JSON-RPC address of a gateway or node")]
+    NoJsonRpc(StatusCode),
     #[error("refuses the token: {message}; check FOLLOW_TOKEN_FILE")]
     Unauthorized { message: String },
     #[error("refuses: {}", .0.message)]
@@ -48,7 +52,9 @@ pub(super) enum Trouble {
     TooLarge,
     #[error("sends malformed responses")]
     Malformed,
-    #[error("has another chain, with the genesis hash {0}")]
+    #[error(
+        "has another chain, with the genesis hash {0}; check the URL and GENESIS_HASH, which is not the hash of block 0"
+    )]
     OtherChain(Hash),
     #[error("is on another timeline")]
     OtherTimeline,
@@ -170,11 +176,22 @@ impl Endpoint {
         let refusal = serde_json::from_slice(&body)
             .ok()
             .and_then(|response| self.outcome(response).err());
-        let quote = refusal.map_or_else(|| self.secrets.quote(&body), |refusal| refusal.message);
+        let quote = refusal.map_or_else(|| self.quote(&body), |refusal| refusal.message);
         Err(match status {
             StatusCode::UNAUTHORIZED => Trouble::Unauthorized { message: quote },
+            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Trouble::NoJsonRpc(status),
             status => Trouble::Status { status, quote },
         })
+    }
+
+    /// Returns the beginning of an upstream's text. A proxy may repeat the request in it, with the URL and the token.
+    fn quote(&self, text: &[u8]) -> String {
+        let text = String::from_utf8_lossy(&text[..text.len().min(SEARCHED_BYTES)]);
+        let text = match self.token.as_ref().and_then(TokenFile::outgoing) {
+            Some(token) => text.replace(token.reveal(), "…").into(),
+            None => text,
+        };
+        self.secrets.quote(text.as_bytes())
     }
 
     pub(super) fn outcome<'a>(&self, response: Response<'a>) -> Result<&'a RawValue, Refusal> {
@@ -193,7 +210,7 @@ impl Endpoint {
         let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
         Err(Refusal {
             code,
-            message: self.secrets.quote(message.as_bytes()),
+            message: self.quote(message.as_bytes()),
             reason: data
                 .map(|data| data.reason)
                 .filter(|reason| reason.len() <= MAX_REASON_BYTES),

@@ -47,6 +47,8 @@ enum Miss {
     Upstream(#[from] Trouble),
     #[error("has no genesis to give; set GENESIS_FILE, or add another upstream")]
     Absent,
+    #[error("has a chain that does not begin below TRUSTED_BLOCK")]
+    AboveTrusted,
     #[error("sends a genesis that is invalid")]
     Invalid,
     #[error("sends a genesis that cannot be stored: {0}")]
@@ -66,32 +68,40 @@ pub(crate) async fn fetch(
         Some(pinned) if pinned != hash => Err(Miss::from(Trouble::OtherChain(hash))),
         _ => Ok(()),
     };
+    // Without a hash, only the blocks from its origin up to the trusted one can prove a genesis.
+    let provable = |head: GenesisHead| {
+        expected(head.document.hash())?;
+        let origin = head.document.origin().height();
+        match (config.genesis_hash, config.trusted_block) {
+            (None, Some(trusted)) if origin >= trusted.height => Err(Miss::AboveTrusted),
+            _ => Ok(head),
+        }
+    };
     loop {
         let mut misses = Vec::new();
         for max_bytes in [SMALL_BYTES, MAX_DOCUMENT_BYTES] {
             misses.clear();
             for upstream in follower.upstreams.iter().map(|upstream| &upstream.endpoint) {
                 let whole = document(upstream, download, data.path(), max_bytes).await;
-                let miss =
-                    match whole.and_then(|head| expected(head.document.hash()).map(|()| head)) {
-                        Ok(head) => {
-                            block_in_place(|| data.take_genesis(download, &head))?;
-                            remove_if_there(download)?;
-                            return Ok(head);
-                        }
-                        Err(Miss::Absent) if config.sync != SyncMode::Full => {
-                            match summary(upstream)
-                                .await
-                                .and_then(|summary| expected(summary.hash()).map(|()| summary))
-                            {
-                                Ok(summary) => {
-                                    return Ok(block_in_place(|| data.set_summary(&summary))?);
-                                }
-                                Err(miss) => miss,
+                let miss = match whole.and_then(provable) {
+                    Ok(head) => {
+                        block_in_place(|| data.take_genesis(download, &head))?;
+                        remove_if_there(download)?;
+                        return Ok(head);
+                    }
+                    Err(Miss::Absent) if config.sync != SyncMode::Full => {
+                        match summary(upstream)
+                            .await
+                            .and_then(|summary| expected(summary.hash()).map(|()| summary))
+                        {
+                            Ok(summary) => {
+                                return Ok(block_in_place(|| data.set_summary(&summary))?);
                             }
+                            Err(miss) => miss,
                         }
-                        Err(miss) => miss,
-                    };
+                    }
+                    Err(miss) => miss,
+                };
                 remove_if_there(download)?;
                 misses.push(format!("{upstream} {miss}"));
             }

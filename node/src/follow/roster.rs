@@ -6,11 +6,14 @@ mod tests;
 use std::time::Duration;
 
 use axolotl_common::Height;
+use axolotl_rpc::followers::protocol::MAX_NEW_BLOCKS;
 
 use super::endpoint::Trouble;
 
 /// An upstream has stalled when it does not announce a block for so long after another one has brought it.
 const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// A head is doubted when it has been far ahead for so long, while this node is level with another upstream.
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(5);
 /// An upstream that is listed earlier becomes the primary again after so long without trouble.
 const RETURN_AFTER: Duration = Duration::from_secs(30);
 /// First time for which a wrong answer gets an upstream shunned. It doubles with each one. An honest gateway can lose a node
@@ -28,6 +31,8 @@ struct Entry {
     troubled_at: Duration,
     /// A verified block that it has not announced, and since when.
     lacks: Option<(Height, Duration)>,
+    /// Since when its head is far ahead of an upstream with which this node is level.
+    ahead_since: Option<Duration>,
     strikes: u32,
     shunned_until: Duration,
 }
@@ -36,6 +41,24 @@ impl Entry {
     fn has_stalled(&self, now: Duration) -> bool {
         self.lacks
             .is_some_and(|(_, since)| now - since >= STALL_TIMEOUT)
+    }
+
+    fn is_doubted(&self, now: Duration) -> bool {
+        self.ahead_since
+            .is_some_and(|since| now - since >= DOUBT_TIMEOUT)
+    }
+
+    /// Returns its head, unless it fails or stalls.
+    fn current_head(&self, now: Duration) -> Option<Height> {
+        self.head
+            .as_ref()
+            .ok()
+            .copied()
+            .filter(|_| !self.has_stalled(now))
+    }
+
+    fn is_good(&self, now: Duration) -> bool {
+        self.current_head(now).is_some() && !self.is_doubted(now)
     }
 }
 
@@ -52,6 +75,7 @@ impl Roster {
             head: Err(Trouble::Unheard),
             troubled_at: Duration::ZERO,
             lacks: None,
+            ahead_since: None,
             strikes: 0,
             shunned_until: Duration::ZERO,
         };
@@ -113,11 +137,22 @@ impl Roster {
             if !entry.head.as_ref().is_ok_and(|head| *head >= own) {
                 entry.lacks.get_or_insert((own, now));
             }
-            if entry.head.is_err() || entry.has_stalled(now) {
+        }
+        // An upstream could otherwise keep this node unready by a claim alone. A doubt costs an honest one nothing, as sync still uses it.
+        let is_far = |head: Height| head.0.saturating_sub(own.0) > MAX_NEW_BLOCKS;
+        let mut heads = self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.current_head(now));
+        let is_level = heads.any(|head| !is_far(head));
+        for entry in &mut self.entries {
+            let is_ahead = is_level && entry.current_head(now).is_some_and(is_far);
+            entry.ahead_since = is_ahead.then(|| entry.ahead_since.unwrap_or(now));
+            if !entry.is_good(now) {
                 entry.troubled_at = now;
             }
         }
-        let is_good = |entry: &Entry| entry.head.is_ok() && !entry.has_stalled(now);
+        let is_good = |entry: &Entry| entry.is_good(now);
         let current = &self.entries[self.primary];
         let is_starting = current.head == Err(Trouble::Unheard) && now < STALL_TIMEOUT;
         let candidates = self

@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc};
 use axolotl_common::{Epoch, Height};
 use serde_json::{Value, json};
 
-use super::{Fixture, err, ok};
+use super::{Fixture, ok};
 use crate::{
     Rpc, RpcLimits,
     followers::protocol::{Announcement, MAX_NEW_BLOCKS, METHOD, SyncRequest, decode, encode},
@@ -53,8 +53,9 @@ async fn waiting_followers_leave_half_of_the_connections_to_clients() {
     let rpc = fixture.rpc();
     let mut waiting = pin!(announced(&rpc, 0));
     assert!(futures::poll!(&mut waiting).is_pending());
-    let (code, message) = err(&rpc, METHOD, above(0)).await;
-    assert_eq!(code, -32005, "{message}");
+    // The second one is answered before there is a block, and the first one still waits.
+    assert_eq!(announced(&rpc, 0).await, (0, Vec::new()));
+    assert!(futures::poll!(&mut waiting).is_pending());
 
     fixture.mine();
     assert_eq!(waiting.await, (1, vec![1]));

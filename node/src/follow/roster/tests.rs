@@ -65,6 +65,18 @@ fn only_verified_blocks_show_that_a_primary_has_stalled() {
 }
 
 #[test]
+fn a_primary_that_only_claims_a_great_height_is_left() {
+    let mut roster = Roster::new(2);
+    // While both are far ahead, this node is just behind.
+    assert_eq!(step(&mut roster, 0, 5, &[Some(9_000), Some(900)]), 0);
+    assert_eq!(step(&mut roster, 9_000, 6, &[Some(9_000), Some(900)]), 0);
+    for (ms, expected) in [(10_000, 0), (14_999, 0), (15_000, 1), (60_000, 1)] {
+        let primary = step(&mut roster, ms, 900, &[Some(9_000), Some(900)]);
+        assert_eq!(primary, expected, "at {ms} ms");
+    }
+}
+
+#[test]
 fn a_liar_is_shunned_for_longer_each_time_and_does_not_return_as_the_primary() {
     let (mut roster, mut now, mut bans) = (Roster::new(2), 0, Vec::new());
     for _ in 0..8 {

@@ -1,15 +1,23 @@
 //! Followers that come late or come back, and what they trust at their first start.
 
+use std::time::Duration;
+
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
 use axolotl_tests::{
+    Cluster, Timers,
     cluster::START,
     filled::COPIED,
     followers::{Follower, genesis_hash, stay_unready},
     load,
 };
+use serde_json::json;
+use tokio::time::timeout;
 
-use super::{LONG, grow, start_chain, wait_for_state};
+use super::{LONG, grow, start_chain, timing, wait_for_state};
+
+/// A call counts as unanswered after this time.
+const UNANSWERED: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_follower_syncs_the_state_through_a_gateway_and_continues() -> anyhow::Result<()> {
@@ -19,11 +27,25 @@ async fn a_late_follower_syncs_the_state_through_a_gateway_and_continues() -> an
     for node in cluster.rpcs()? {
         wait_for_state(&node).await?;
     }
-    let mut late = Follower::new(&cluster, "late", &[gateway.url()])?
-        .with("GENESIS_HASH", genesis_hash(&gateway).await?)
-        .with("SYNC", "snapshot")
-        .started(&mut cluster)?;
+    let genesis = genesis_hash(&gateway).await?;
+    let trusted = node.block(2).await?.context("no block")?.hash;
+    let mut start = |label, trusted: B256| {
+        Follower::new(&cluster, label, &[gateway.url()])?
+            .with("GENESIS_HASH", &genesis)
+            .with("TRUSTED_BLOCK", format!("2:{trusted}"))
+            .with("SYNC", "snapshot")
+            .started(&mut cluster)
+    };
+    let (mut late, misled) = (
+        start("late", trusted)?,
+        start("misled", B256::repeat_byte(1))?,
+    );
     late.answers_like(&node).await?;
+    stay_unready(&[&misled], &node, 3).await?;
+    ensure!(
+        !cluster.log("misled")?.contains(COPIED),
+        "a state was copied past a wrong block"
+    );
     ensure!(cluster.log("late")?.contains(COPIED), "no state was copied");
 
     late.stop().await?;
@@ -61,13 +83,33 @@ async fn a_trusted_block_is_enough_and_a_wrong_one_is_never_ready() -> anyhow::R
         stay_unready(&[&wrong], &node, 3).await
     })?;
     stay_unready(&[&wrong], &node, 3).await?;
-    if let Ok(head) = wrong.client().block_number().await {
-        ensure!(head < height, "it has passed the trusted block: {head}");
-    }
+    // It has executed blocks that nothing proves, and must not show them.
+    let shown = timeout(UNANSWERED, wrong.client().block_number()).await;
+    ensure!(!matches!(shown, Ok(Ok(_))), "it answers {shown:?}");
     ensure!(!cluster.log("right")?.contains(COPIED), "it copied a state");
 
     right.stop().await?;
     right.start(&mut cluster)?;
     right.answers_like(&node).await?;
+    cluster.finish().await
+}
+
+/// No block of such a chain could disprove the trusted one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_that_begins_above_the_trusted_block_is_refused() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_with_template(1, Timers::Short, |template| {
+        template["axolotl"] = json!({ "timing": timing(), "development": true });
+        template["number"] = json!("0x3e8");
+        template["parentHash"] = json!(B256::repeat_byte(2));
+    })
+    .await?;
+    let node = cluster.rpc("node1")?;
+    let follower = Follower::new(&cluster, "follower", &[node.url()])?
+        .with("TRUSTED_BLOCK", format!("999:{}", B256::repeat_byte(1)))
+        .started(&mut cluster)?;
+    follower.wait_unready("awaiting_genesis").await?;
+    stay_unready(&[&follower], &node, 3).await?;
+    let log = cluster.log("follower")?;
+    ensure!(log.contains("does not begin below TRUSTED_BLOCK"), "{log}");
     cluster.finish().await
 }
