@@ -4,17 +4,15 @@
 //! them, one task polls a filter for whole transactions at one node, and makes another one when that node fails. Those that
 //! entered the pool meanwhile are not reported.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::answers::{AnswerBudget, Reserved};
+use axolotl_service::on_demand::OnDemand;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
-    sync::{broadcast, watch},
+    sync::broadcast,
     time::{sleep, timeout},
 };
 
@@ -31,8 +29,6 @@ const POLL: Duration = Duration::from_millis(50);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a node that made no filter.
 const PAUSE: Duration = Duration::from_millis(250);
-/// A client is answered after this even if no node has made a filter yet.
-const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Transactions that wait for a client: some seconds of a busy chain. A client that is further behind is disconnected.
 const MAX_WAITING: usize = 16_384;
 
@@ -77,11 +73,7 @@ pub(crate) struct PendingTransaction {
 pub(crate) struct PendingFeed {
     relay: Relay,
     memory: Arc<AnswerBudget>,
-    new: broadcast::Sender<Arc<PendingTransaction>>,
-    /// Whether a node has a filter, so that nothing new is missed.
-    is_ready: watch::Sender<bool>,
-    /// Whether a task polls.
-    is_polling: Mutex<bool>,
+    new: OnDemand<Arc<PendingTransaction>>,
 }
 
 impl PendingFeed {
@@ -89,59 +81,36 @@ impl PendingFeed {
         Arc::new(Self {
             relay,
             memory,
-            new: broadcast::Sender::new(MAX_WAITING),
-            is_ready: watch::Sender::new(false),
-            is_polling: Mutex::default(),
+            new: OnDemand::new(MAX_WAITING),
         })
-    }
-
-    fn polling(&self) -> MutexGuard<'_, bool> {
-        let polling = self.is_polling.lock();
-        polling.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether the task that polls has to go on. If not, the next client that subscribes starts another one.
-    fn is_wanted(&self) -> bool {
-        let mut is_polling = self.polling();
-        *is_polling = self.new.receiver_count() > 0;
-        if !*is_polling {
-            self.is_ready.send_replace(false);
-        }
-        *is_polling
     }
 
     /// Returns the new transactions of the pool from now on.
     pub(crate) async fn subscribe(
         self: &Arc<Self>,
     ) -> broadcast::Receiver<Arc<PendingTransaction>> {
-        let new = self.new.subscribe();
-        if !std::mem::replace(&mut *self.polling(), true) {
-            tokio::spawn(Arc::clone(self).run());
-        }
-        let mut is_ready = self.is_ready.subscribe();
-        // A chain whose nodes are all away has no new transactions.
-        let _ = timeout(READY_TIMEOUT, is_ready.wait_for(|is_ready| *is_ready)).await;
-        new
+        let start = || drop(tokio::spawn(Arc::clone(self).run()));
+        self.new.subscribe(start).await
     }
 
     /// Polls a node as long as somebody waits for transactions.
     async fn run(self: Arc<Self>) {
-        while self.is_wanted() {
+        while self.new.is_wanted() {
             let Ok(filter) = PoolFilter::install(&self.relay, true).await else {
                 sleep(PAUSE).await;
                 continue;
             };
-            self.is_ready.send_replace(true);
+            self.new.set_ready(true);
             while let Ok(Some(reply)) = timeout(POLL_TIMEOUT, filter.poll(&self.relay, "1")).await {
                 self.broadcast(reply).await;
                 sleep(POLL).await;
-                if !self.is_wanted() {
+                if !self.new.is_wanted() {
                     // If this fails, the filter expires at the node.
                     filter.call(&self.relay, "1", "eth_uninstallFilter").await;
                     return;
                 }
             }
-            self.is_ready.send_replace(false);
+            self.new.set_ready(false);
             sleep(POLL).await;
         }
     }
@@ -155,7 +124,7 @@ impl PendingFeed {
                 _memory: self.memory.hold(json.get().len()).ok()?,
                 json: json.to_owned(),
             };
-            self.new.send(Arc::new(tx)).ok()?;
+            self.new.send(Arc::new(tx)).then_some(())?;
         }
         Some(())
     }

@@ -12,6 +12,7 @@
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
 //! | [`log_files`] | their rotation |
+//! | [`on_demand`] | a broadcast whose producer runs only while somebody subscribes |
 //! | [`signals`] | which signals stop a service |
 //! | [`telemetry`] | log output |
 //! | [`panics`] | which panics abort the process |
@@ -40,6 +41,7 @@ pub mod host_names;
 pub mod http_client;
 pub mod http_server;
 pub mod log_files;
+pub mod on_demand;
 pub mod origins;
 pub mod panics;
 pub mod password;

@@ -2,22 +2,16 @@
 //!
 //! While a client waits for them, one task polls a filter at the upstream. Those that arrive during a failover are not reported.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Bytes, keccak256};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_ledger::Tx;
+use axolotl_service::on_demand::OnDemand;
 use axolotl_txpool::TxPool;
 use serde_json::json;
-use tokio::{
-    sync::{broadcast, watch},
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{sync::broadcast, task::spawn_blocking, time::sleep};
 
 use super::{MAX_FORWARDED_BYTES, SMALL_BYTES, Upstream, ask};
 use crate::RpcError;
@@ -26,8 +20,6 @@ use crate::RpcError;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a filter has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// A client is answered after this even if there is no filter yet.
-const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Transactions that wait for a client: some polls.
 const MAX_WAITING: usize = 4_096;
 
@@ -42,10 +34,7 @@ pub(super) struct PendingFeed {
     upstream: Arc<dyn Upstream>,
     /// Only decodes.
     txpool: TxPool,
-    new: broadcast::Sender<Tx>,
-    /// Whether the upstream has a filter, so that nothing new is missed.
-    is_ready: watch::Sender<bool>,
-    is_polling: Mutex<bool>,
+    new: OnDemand<Tx>,
 }
 
 impl PendingFeed {
@@ -53,44 +42,21 @@ impl PendingFeed {
         Arc::new(Self {
             upstream,
             txpool,
-            new: broadcast::Sender::new(MAX_WAITING),
-            is_ready: watch::Sender::new(false),
-            is_polling: Mutex::default(),
+            new: OnDemand::new(MAX_WAITING),
         })
     }
 
     pub(super) async fn subscribe(self: &Arc<Self>) -> broadcast::Receiver<Tx> {
-        let new = self.new.subscribe();
-        if !std::mem::replace(&mut *self.polling(), true) {
-            tokio::spawn(Arc::clone(self).run());
-        }
-        let mut is_ready = self.is_ready.subscribe();
-        let _ = timeout(READY_TIMEOUT, is_ready.wait_for(|is_ready| *is_ready)).await;
-        new
-    }
-
-    fn polling(&self) -> MutexGuard<'_, bool> {
-        self.is_polling
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns whether the task has to go on. If not, the next client starts another one.
-    fn is_wanted(&self) -> bool {
-        let mut is_polling = self.polling();
-        *is_polling = self.new.receiver_count() > 0;
-        if !*is_polling {
-            self.is_ready.send_replace(false);
-        }
-        *is_polling
+        let start = || drop(tokio::spawn(Arc::clone(self).run()));
+        self.new.subscribe(start).await
     }
 
     async fn run(self: Arc<Self>) {
         while let Err(error) = self.poll().await {
             tracing::debug!(%error, "the upstream's filter for pending transactions failed");
-            self.is_ready.send_replace(false);
+            self.new.set_ready(false);
             sleep(RETRY_INTERVAL).await;
-            if !self.is_wanted() {
+            if !self.new.is_wanted() {
                 return;
             }
         }
@@ -106,8 +72,8 @@ impl PendingFeed {
             SMALL_BYTES,
         )
         .await?;
-        self.is_ready.send_replace(true);
-        while self.is_wanted() {
+        self.new.set_ready(true);
+        while self.new.is_wanted() {
             let shown: Vec<Transaction> = ask(
                 upstream,
                 "eth_getFilterChanges",
@@ -121,8 +87,7 @@ impl PendingFeed {
                     .iter()
                     .filter_map(|shown| decoded(&feed.txpool, shown))
                 {
-                    // The last client may just have left.
-                    let _ = feed.new.send(tx);
+                    feed.new.send(tx);
                 }
             };
             spawn_blocking(broadcast)
