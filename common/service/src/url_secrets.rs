@@ -63,6 +63,14 @@ impl Secrets {
         Self(secrets)
     }
 
+    /// Adds a secret that travels beside the URL, such as a token.
+    #[must_use]
+    pub fn with(mut self, secret: &str) -> Self {
+        let place = self.0.partition_point(|other| other.len() > secret.len());
+        self.0.insert(place, secret.to_owned());
+        self
+    }
+
     /// Returns a text with `…` in place of each secret.
     pub fn hide(&self, text: &str) -> String {
         self.0.iter().fold(text.to_owned(), |text, secret| {

@@ -28,8 +28,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest answer of a peer, in Base64 and its envelope.
 pub(super) const MAX_SYNC_BYTES: usize = MAX_SYNC_RESPONSE_BYTES / 3 * 4 + (4 << 10);
-/// Bytes of an error in which the token is hidden: more than are quoted.
-const SEARCHED_BYTES: usize = 8 << 10;
 /// Longest code of a reason that is passed on.
 const MAX_REASON_BYTES: usize = 64;
 
@@ -186,12 +184,10 @@ impl Endpoint {
 
     /// Returns the beginning of an upstream's text. A proxy may repeat the request in it, with the URL and the token.
     fn quote(&self, text: &[u8]) -> String {
-        let text = String::from_utf8_lossy(&text[..text.len().min(SEARCHED_BYTES)]);
-        let text = match self.token.as_ref().and_then(TokenFile::outgoing) {
-            Some(token) => text.replace(token.reveal(), "…").into(),
-            None => text,
-        };
-        self.secrets.quote(text.as_bytes())
+        match self.token.as_ref().and_then(TokenFile::outgoing) {
+            Some(token) => self.secrets.clone().with(token.reveal()).quote(text),
+            None => self.secrets.quote(text),
+        }
     }
 
     pub(super) fn outcome<'a>(&self, response: Response<'a>) -> Result<&'a RawValue, Refusal> {

@@ -21,6 +21,13 @@ fn a_quote_is_short_and_has_no_secret_or_control_character() {
 }
 
 #[test]
+fn an_added_secret_is_hidden_whole_although_it_contains_another() {
+    let secrets = Secrets::of(&"https://node/path-key".parse().unwrap()).with("token-path-key-1");
+    let quote = secrets.quote(b"POST /path-key, Bearer token-path-key-1");
+    assert_eq!(quote, "POST /…, Bearer …");
+}
+
+#[test]
 fn a_url_is_shown_without_password_path_or_query() {
     for (url, expected) in [
         ("http://node:8545", "http://node:8545"),
