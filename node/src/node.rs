@@ -103,7 +103,8 @@ impl Node {
         // would wait for ever behind a writer that waits for its release.
         let damaged_blocks = self.chain.damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
-        let (readiness, syncing) = (self.readiness(), self.is_syncing());
+        let readiness = self.readiness();
+        let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
         let halted = self.progress.borrow().halted.clone();
         let hung = self.engine.is_hung().then_some(Unfitness::Hung);
         NodeSelfStatus {
@@ -263,9 +264,13 @@ impl Node {
 
     /// Returns whether the chain has newer blocks than this node.
     pub(crate) fn is_syncing(&self) -> bool {
+        self.is_syncing_if(|| self.readiness().lacks_blocks())
+    }
+
+    fn is_syncing_if(&self, lacks_blocks: impl FnOnce() -> bool) -> bool {
         match self.follower {
             // Any upstream can keep sync busy with a claim.
-            Some(_) => self.readiness().lacks_blocks() || self.chain.lacks_state(),
+            Some(_) => lacks_blocks() || self.chain.lacks_state(),
             None => self.sync.status().borrow().syncing,
         }
     }

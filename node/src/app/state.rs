@@ -126,18 +126,21 @@ pub(super) async fn build_missing(
 /// Warms the caches once the node has its state and has caught up, so that a replacement does not wait for it.
 pub(super) async fn warm_up(node: Arc<Node>) -> anyhow::Result<()> {
     let (mut heads, mut sync) = (node.chain.subscribe(), node.sync.status());
-    let has_state = heads.wait_for(|_| !node.chain.lacks_state()).await.is_ok();
-    if has_state && sync.wait_for(|status| !status.syncing).await.is_ok() {
-        let mut warm_up = WarmUp::new(node.chain.clone());
-        loop {
-            let step = tokio::task::spawn_blocking(move || (warm_up.step(), warm_up));
-            let (is_left, back) = step.await?;
-            warm_up = back;
-            if !is_left? {
-                break;
-            }
+    while node.chain.lacks_state() || node.is_syncing() {
+        tokio::select! {
+            Ok(()) = heads.changed() => {}
+            Ok(()) = sync.changed() => {}
+            else => return future::pending().await,
         }
     }
-    // The end of this task would end the process.
-    future::pending().await
+    let mut warm_up = WarmUp::new(node.chain.clone());
+    loop {
+        let step = tokio::task::spawn_blocking(move || (warm_up.step(), warm_up));
+        let (is_left, back) = step.await?;
+        warm_up = back;
+        if !is_left? {
+            // The end of this task would end the process.
+            return future::pending().await;
+        }
+    }
 }
