@@ -66,11 +66,8 @@ impl Readiness {
 pub enum Starting {
     /// The process has just started.
     JustStarted,
-    /// The registry has not formed the genesis, or does not answer; or no upstream gives it.
-    AwaitingGenesis {
-        /// The registry's answer, for people.
-        registry: String,
-    },
+    /// The node has no genesis yet.
+    AwaitingGenesis(NoGenesis),
     /// Another process has this node's key.
     KeyInUse {
         /// The registry's answer, for people.
@@ -133,11 +130,32 @@ pub enum Starting {
     },
 }
 
+/// Who has not given the genesis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum NoGenesis {
+    /// The registry has not formed it, or does not answer.
+    Registry {
+        /// Its answer, for people.
+        registry: String,
+    },
+    /// No upstream of this follower gives it.
+    Upstreams {
+        /// The cause for each, for people.
+        upstreams: Vec<String>,
+    },
+}
+
 impl fmt::Display for Starting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::JustStarted => f.write_str("starting"),
-            Self::AwaitingGenesis { registry } => write!(f, "waiting for the genesis: {registry}"),
+            Self::AwaitingGenesis(NoGenesis::Registry { registry }) => {
+                write!(f, "waiting for the genesis: {registry}")
+            }
+            Self::AwaitingGenesis(NoGenesis::Upstreams { upstreams }) => {
+                write!(f, "waiting for the genesis: {}", upstreams.join("; "))
+            }
             Self::KeyInUse { registry } => {
                 write!(f, "this process is waiting and not voting: {registry}")
             }

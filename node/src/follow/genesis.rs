@@ -30,7 +30,7 @@ use super::{
     endpoint::{Endpoint, Trouble},
 };
 use crate::{
-    admin::{Readiness, Starting},
+    admin::{NoGenesis, Readiness, Starting},
     config::Config,
 };
 
@@ -106,9 +106,9 @@ pub(crate) async fn fetch(
                 misses.push(format!("{upstream} {miss}"));
             }
         }
-        let registry = misses.join("; ");
-        warnings.log(|| tracing::warn!("waiting for the genesis: {registry}"));
-        readiness.send_replace(Readiness::Starting(Starting::AwaitingGenesis { registry }));
+        let why = Starting::AwaitingGenesis(NoGenesis::Upstreams { upstreams: misses });
+        warnings.log(|| tracing::warn!("{why}"));
+        readiness.send_replace(Readiness::Starting(why));
         sleep(RETRY_INTERVAL).await;
     }
 }

@@ -17,7 +17,7 @@ use super::{
     directives::last_directive, register_until_alone, register_until_genesis,
 };
 use crate::{
-    admin::{Readiness, Starting},
+    admin::{NoGenesis, Readiness, Starting},
     config::{Config, RegistrySettings},
     release::VERSIONS,
 };
@@ -131,9 +131,8 @@ impl RegistryLink {
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<(GenesisDocument, NodeId)>> {
         let progress = |text: &str| {
-            let why = Starting::AwaitingGenesis {
-                registry: text.to_owned(),
-            };
+            let registry = text.to_owned();
+            let why = Starting::AwaitingGenesis(NoGenesis::Registry { registry });
             tracing::info!("{why}");
             readiness.send_replace(Readiness::Starting(why));
         };

@@ -109,7 +109,11 @@ async fn a_chain_that_begins_above_the_trusted_block_is_refused() -> anyhow::Res
         .started(&mut cluster)?;
     follower.wait_unready("awaiting_genesis").await?;
     stay_unready(&[&follower], &node, 3).await?;
-    let log = cluster.log("follower")?;
-    ensure!(log.contains("does not begin below TRUSTED_BLOCK"), "{log}");
+    let why = json!(follower.unready().await?);
+    let cause = why["data"]["upstreams"][0].as_str().unwrap_or_default();
+    ensure!(
+        cause.contains("does not begin below TRUSTED_BLOCK"),
+        "{why}"
+    );
     cluster.finish().await
 }
