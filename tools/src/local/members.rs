@@ -151,6 +151,12 @@ impl Member {
         })
     }
 
+    /// Whether it is a node that follows upstreams, and so never votes.
+    pub(crate) fn is_follower(&self) -> bool {
+        let upstreams = self.launch.option("--follow", "FOLLOW");
+        self.role == Role::Node && upstreams.is_some_and(|urls| !urls.is_empty())
+    }
+
     /// Whether the process still runs.
     pub(crate) fn is_alive(&self) -> bool {
         proc_fs::running(self.pid).is_some_and(|stat| stat.starttime == self.started)

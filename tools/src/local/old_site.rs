@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::{
     home::Home,
-    members::{self, Role},
+    members::{self, Member, Role},
 };
 
 /// A node that stays silent for this long counts as gone.
@@ -36,7 +36,8 @@ pub(crate) async fn ensure_only(
             && home.is_none_or(|home| !member.directory.starts_with(home.path()))
             && DataDir::genesis_hash_in(&member.directory).is_ok_and(|hash| hash == Some(genesis))
     });
-    let mut alive: Vec<String> = local.map(|member| member.to_string()).collect();
+    let (followers, peers): (Vec<_>, Vec<_>) = local.partition(Member::is_follower);
+    let mut alive: Vec<String> = peers.iter().map(Member::to_string).collect();
     let named = urls.iter().map(|url| (url, true));
     // A port of this machine may have gone to any program since.
     let all = named.chain(known.iter().map(|url| (url, !is_loopback(url))));
@@ -50,6 +51,13 @@ pub(crate) async fn ensure_only(
          (docs/disasters.md). If that is impossible, stop these nodes, and give `axolotl restore` their data with --disk.\n\
          For a rehearsal, leave them running, and use a machine that cannot reach them",
         alive.join("\n  ")
+    );
+    let followers: Vec<String> = followers.iter().map(Member::to_string).collect();
+    ensure!(
+        followers.is_empty(),
+        "followers of the chain still run on this machine, and may hold later blocks than the backup:\n  {}\nStop them. To keep \
+         their blocks, give `axolotl restore` their data directories with --disk",
+        followers.join("\n  ")
     );
     Ok(())
 }

@@ -31,10 +31,8 @@ async fn write_template(shell: &Shell) -> anyhow::Result<()> {
     shell.run(&line).await.map(drop)
 }
 
-/// Restarts the chain from an earlier block of its archive, with the approval of the offline key.
-async fn restart_at(shell: &Shell, height: u64) -> anyhow::Result<()> {
-    shell.run("down").await?;
-    let restore = format!("{SERVING} {RESTORE} {CONSENTS} --height {height}");
+/// Runs a `restore` that restarts the chain, with the approval of the offline key.
+async fn restart(shell: &Shell, restore: &str) -> anyhow::Result<()> {
     let (_, printed, _) = shell.output(&format!("{restore} --json")).await?;
     let report: Value = serde_json::from_str(&printed)?;
     let file = |name: &str| {
@@ -45,7 +43,7 @@ async fn restart_at(shell: &Shell, height: u64) -> anyhow::Result<()> {
     let approve =
         format!("authority approve-restart --genesis {genesis} --file {record} --key offline.key");
     shell.run(&approve).await?;
-    shell.run(&restore).await.map(drop)
+    shell.run(restore).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,11 +59,15 @@ async fn a_restart_below_the_head_stops_both_tiers_and_deletes_nothing() -> anyh
     let lost = shell.archive_transfer(&gateway).await?;
     checks::all_present(&clients, &[kept, lost]).await?;
 
-    // A restore refuses while any node of the chain runs on its machine.
+    shell.run("down").await?;
+    let height = kept.block_number;
+    let restore = format!("{SERVING} {RESTORE} {CONSENTS} --height {height}");
+    let reason = "followers of the chain still run";
+    shell.refuses(&restore, reason).await?;
     for follower in &followers {
         follower.stop().await?;
     }
-    restart_at(&shell, kept.block_number).await?;
+    restart(&shell, &restore).await?;
     for follower in &mut followers {
         follower.start(&mut shell.0)?;
         follower.wait_unready("abandoned_timeline").await?;
