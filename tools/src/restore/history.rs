@@ -220,14 +220,17 @@ impl Pending {
         );
         drop(self.work);
         if let Some(floor) = promised.with(&wanted.without(&left)).first() {
-            await_nodes(registry, floor).await?;
+            output::note(&match await_nodes(registry, floor).await? {
+                true => format!("The old blocks are back, from block {floor} on."),
+                false => "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them".to_owned(),
+            });
         }
         Ok(())
     }
 }
 
-/// Waits until no node is fetching blocks above `floor`.
-async fn await_nodes(registry: &RegistryClient, floor: Height) -> anyhow::Result<()> {
+/// Waits until no node is fetching blocks above `floor`; returns `false` if they stall.
+async fn await_nodes(registry: &RegistryClient, floor: Height) -> anyhow::Result<bool> {
     let (mut least, mut deadline) = (u64::MAX, Instant::now());
     loop {
         let status: StatusResponse = registry.status().await?;
@@ -244,14 +247,8 @@ async fn await_nodes(registry: &RegistryClient, floor: Height) -> anyhow::Result
         if lacking < least {
             (least, deadline) = (lacking, Instant::now() + STALL_TIMEOUT);
         }
-        if lacking == 0 {
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            output::note(
-                "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them",
-            );
-            return Ok(());
+        if lacking == 0 || Instant::now() >= deadline {
+            return Ok(lacking == 0);
         }
         sleep(POLL_INTERVAL).await;
     }

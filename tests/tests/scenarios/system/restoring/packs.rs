@@ -148,7 +148,8 @@ async fn a_repeated_restore_finishes_the_history_of_a_single_backup() -> anyhow:
     lose_site(&shell).await?;
     let restore = "restore backups --password-file pass";
     interrupt(&shell, restore, &gateway).await?;
-    shell.run(restore).await?;
+    let (succeeded, _, notes) = shell.output(restore).await?;
+    ensure!(succeeded && notes.contains("The old blocks are back"));
     history.check(&gateway).await?;
     shell.run("status --check").await?;
     shell.run("down").await?;
