@@ -6,10 +6,12 @@
 //! | `lies` | an upstream that alters its answers, stalls or sends without end (`proxy`) |
 //! | `wallet` | what a follower forwards: transactions, pending nonces, the pool, subscriptions |
 //! | `joining` | state sync, backfill, restarts, and what a new follower trusts |
+//! | `changes` | an EVM fork, and a validator set without any of the first validators |
 //! | `access` | who is served, and the settings that a follower refuses |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
 
 mod access;
+mod changes;
 mod consortium;
 mod joining;
 mod lies;
