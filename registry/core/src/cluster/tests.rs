@@ -7,6 +7,7 @@ use axolotl_common::{
     Epoch, Height, KeyPair, Member, NodeId, ProcessId, Versions, VolumeId,
     genesis::{AxolotlGenesis, GenesisDocument, Timing, dev_genesis},
     membership::MAX_MEMBERS,
+    owners::Founder,
     registry_api::{
         Heartbeat, NodeState, ProposalFaultReport, RegisterRequest, Role, RuntimeInfo, VoteReport,
     },
@@ -90,9 +91,13 @@ fn state_timed(n: u8, timing: &Timing) -> Cluster {
 }
 
 fn state_at(origin: u64, n: u8, timing: &Timing) -> Cluster {
+    state_owned_by(&[], origin, n, timing)
+}
+
+pub(crate) fn state_owned_by(owners: &[Founder], origin: u64, n: u8, timing: &Timing) -> Cluster {
     let validators: Vec<Member> = (1..=n).map(member).collect();
     let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
-        "validators": validators, "authorityKey": key(99).public(), "timing": timing,
+        "validators": validators, "authorityKey": key(99).public(), "timing": timing, "owners": owners,
     }))
     .unwrap();
     let mut genesis = dev_genesis(&axolotl, 1);

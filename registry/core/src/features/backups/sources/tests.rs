@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use axolotl_common::NodeId;
+use axolotl_common::{NodeId, genesis::Timing, owners::Founder};
 
 use crate::{
     Now,
     cluster::{Cluster, tests::*},
     features::backups::sources,
-    types::node::NodeRecord,
+    types::{node::NodeRecord, rights::Standing},
 };
 
 const SECOND: Now = Duration::from_secs(1);
@@ -34,6 +34,27 @@ fn source_numbers(state: &Cluster, now: Now) -> Vec<u64> {
 #[test]
 fn a_node_without_a_seat_is_the_first_source_and_the_leader_the_last() {
     assert_eq!(source_numbers(&led_by_node1(), AT), [5, 2, 3, 4, 1]);
+}
+
+#[test]
+fn other_owners_nodes_come_after_the_operators_own_leader() {
+    let founder = |i| Founder {
+        name: format!("org{i}").parse().unwrap(),
+        key: key(100 + i).public(),
+        validators: vec![key(i).public()],
+    };
+    let mut state = state_owned_by(&[1, 2, 3, 4].map(founder), 0, 4, &Timing::default());
+    state.kernel.conduct.set_leader(Some(NodeId::numbered(3)));
+    for i in 1..=4 {
+        let mut record = NodeRecord::of_member(&member(i), i.into());
+        record.instance = None;
+        if i == 3 {
+            record.standing = Standing::Approved;
+        }
+        state.kernel.nodes.apply_record(record, None);
+        beat(&mut state, AT, i, 100);
+    }
+    assert_eq!(source_numbers(&state, AT), [3, 1, 2, 4]);
 }
 
 #[test]
