@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 
 from .client import require
 
-PEER_PORTS = "50051-50054"
+PEER_PORTS = "50051-50057"
 # Large packets keep the relay cheap, since it shares the cores with the chain.
 MTU = 65_000
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000

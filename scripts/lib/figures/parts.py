@@ -572,6 +572,10 @@ def distant(chain: Chain) -> Figures:
             yield f"{name}, saturated, transfers a second", report["finalised_per_s"]
             yield f"{name}, saturated, most transfers in a block", report["transactions_in_block_max"]
             chain.destroy()
+    with peer_round_trip(ROUND_TRIP_S):
+        chain.start("--nodes", 7)
+        yield "Seven validators, saturated, transfers a second", saturate(chain, 6)["finalised_per_s"]
+        chain.destroy()
 
 
 def backup(chain: Chain) -> Figures:
