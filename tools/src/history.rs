@@ -1,6 +1,7 @@
 //! Offers stored blocks to the nodes of a chain, through its registry: the loop that every reader runs.
 
 pub(crate) mod archive;
+mod scratch;
 pub(crate) mod snapshot;
 
 use std::{pin::pin, sync::Arc, time::Duration};

@@ -3,7 +3,7 @@
 //! Packs and full bases have blocks with their receipts. Segments have none, so their blocks are executed again, on the state of the
 //! base below them, in a temporary directory.
 
-use std::{collections::VecDeque, path::PathBuf, sync::Arc};
+use std::{collections::VecDeque, env, path::PathBuf, sync::Arc};
 
 use anyhow::Context;
 use axolotl_archive::{Archive, Base, Catalog, Pack, Route, check_space, read_pack};
@@ -14,9 +14,11 @@ use axolotl_chain::{
 use axolotl_client::output;
 use axolotl_common::{BlockRanges, Height, error_chain};
 use axolotl_ledger::ChainSpec;
-use tempfile::TempDir;
 
-use super::snapshot::{SnapshotBlocks, Stream};
+use super::{
+    scratch::Scratch,
+    snapshot::{SnapshotBlocks, Stream},
+};
 
 /// Packs that stay in memory: a request may span two, and nodes are at different heights.
 const OPEN_PACKS: usize = 3;
@@ -48,7 +50,7 @@ struct Replay {
     route: usize,
     chain: Chain,
     /// Dropped after the chain.
-    dir: TempDir,
+    dir: Scratch,
 }
 
 impl ArchivedBlocks {
@@ -166,14 +168,12 @@ impl ArchivedBlocks {
     }
 
     fn import(&self, route: usize) -> anyhow::Result<Replay> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("axolotl-replay-");
         let in_spare = |error| {
             self.spare_dir
-                .as_ref()
-                .map_or(Err(error), |dir| builder.tempdir_in(dir))
+                .as_deref()
+                .map_or(Err(error), Scratch::new_in)
         };
-        let dir = builder.tempdir().or_else(in_spare);
+        let dir = Scratch::new_in(&env::temp_dir()).or_else(in_spare);
         let dir = dir.context("cannot create a temporary directory; set TMPDIR to one with room for the chain's state")?;
         check_space(dir.path())?;
         let no_accounts = GenesisState::File(dir.path().join("none"));
