@@ -187,7 +187,7 @@ pub(super) async fn registry(
 
 /// Nodes that can provide the chain for a backup
 ///
-/// In the order of preference: nodes without a seat, then followers, then the leader.
+/// In the order of preference: nodes without a seat, then validators, the leader last.
 #[utoipa::path(
     get, path = "/backup/sources", operation_id = "backup_sources", tag = "operator", security(("admin" = [])),
     responses(

@@ -33,7 +33,7 @@ use crate::store::StoreCopy;
 
 /// Set the desired number of validators or observers
 ///
-/// Voting nodes are added and removed one by one; standbys are used before new ones are started, followers leave before
+/// Voting nodes are added and removed one by one; standbys are used before new ones are started, other validators leave before
 /// the leader, the newest first. The number of observers is a minimum; autoscaling, if configured, adds more under
 /// load. The setting survives restarts of the registry.
 #[utoipa::path(
@@ -407,7 +407,7 @@ pub(super) async fn backup(
 
 /// Stop every managed node in order, and start nothing
 ///
-/// Followers first, the leader last. `total_nodes` of `/status` is 0 when it is done.
+/// The leader stops last. `total_nodes` of `/status` is 0 when it is done.
 #[utoipa::path(
     post, path = "/shutdown", tag = "operator", security(("admin" = [])),
     responses(

@@ -8,7 +8,7 @@ use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
 
 /// Start a rolling upgrade
 ///
-/// Followers first, the leader last, each with its own data. A node must vote for a while before the next one is
+/// The leader comes last, and each node keeps its data. A node must vote for a while before the next one is
 /// restarted. If a node crashes, hangs or fails to vote, the upgrade is rolled back. `upgrade` of `GET /status` shows
 /// the progress.
 #[utoipa::path(

@@ -340,7 +340,7 @@ impl fmt::Display for UpgradeEvent {
         match self {
             Self::UpgradeStarted { release, nodes } => write!(
                 f,
-                "rolling upgrade of {nodes} nodes to {release}: followers first, the leader last"
+                "rolling upgrade of {nodes} nodes to {release}, the leader last"
             ),
             Self::UpgradeRestarts { node } => {
                 write!(f, "restarting {node} with another release")

@@ -26,7 +26,7 @@ pub(super) fn describe(
         )?;
     }
     if wanted < have {
-        f.write_str(": followers before the leader, newest first")?;
+        f.write_str(": the newest first, the leader last")?;
     }
     if wanted > have && !failed.is_empty() {
         write!(
