@@ -4,6 +4,7 @@ use std::{
     fmt,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
+    process,
     time::Duration,
 };
 
@@ -217,6 +218,8 @@ pub struct Config {
     pub(crate) trust: Trust,
     pub(crate) log_format: LogFormat,
     pub(crate) log: String,
+    /// Whether this process is the main one of a Kubernetes container, and not merely started inside one.
+    pub(crate) is_pod: bool,
 }
 
 /// Reads the nodes' token file, and checks that the gateway can work with the token that it would send.
@@ -234,7 +237,7 @@ impl Service for GatewayArgs {
     const ROLE: Role = Role::Gateway;
     type Config = Config;
 
-    fn validate(self, _: &Sources, faults: &mut Faults) -> Option<Config> {
+    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
         let default = DEFAULT_REGISTRY_URL
             .parse()
             .ok()
@@ -276,6 +279,7 @@ impl Service for GatewayArgs {
             trust: faults.check_transient("CA_FILE", trust)?,
             log_format: self.log_format,
             log: self.log,
+            is_pod: process::id() == 1 && sources.variable("KUBERNETES_SERVICE_HOST").is_some(),
         })
     }
 }

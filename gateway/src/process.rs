@@ -20,6 +20,8 @@ const MIN_THREADS: usize = 2;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest time in which a client reads nothing of its answer, as at a node.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+/// A Service sends connections to a pod for a moment after its SIGTERM. A `preStop` sleep would need Kubernetes 1.30.
+const POD_STOP_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the gateway until it is stopped by a signal.
 pub fn run(config: Config) -> ExitCode {
@@ -99,6 +101,12 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let stopped = async {
         requested.await;
+        if config.is_pod {
+            tracing::info!(
+                "serving for another {POD_STOP_DELAY:?}, until the Service has dropped this pod"
+            );
+            tokio::time::sleep(POD_STOP_DELAY).await;
+        }
         stop.cancel();
     };
     tokio::join!(serving, stopped);

@@ -49,9 +49,6 @@ spec:
             - {name: data, mountPath: /data}
           ports:
             - {name: json-rpc, containerPort: 8545}
-          # The Service goes on sending connections for a moment. Remove this before Kubernetes 1.30.
-          lifecycle:
-            preStop: {sleep: {seconds: 5}}
           readinessProbe:
             httpGet: {path: /readyz, port: json-rpc}
             periodSeconds: 5

@@ -39,11 +39,6 @@ spec:
             {{- end }}
           ports:
             - {name: json-rpc, containerPort: 8545}
-          {{- /* The Service goes on sending connections for a moment, and the gateway refuses them from SIGTERM on. */}}
-          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
-          lifecycle:
-            preStop: {sleep: {seconds: 5}}
-          {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: json-rpc, scheme: {{ $scheme }}}
             periodSeconds: 5
