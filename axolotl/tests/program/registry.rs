@@ -40,8 +40,14 @@ async fn a_registry_may_come_late_and_go_for_ever() -> anyhow::Result<()> {
     node.says("registration failed, retrying; block production is unaffected")
         .await?;
     node.goes_on(5).await?;
-    // And it comes back after all.
-    let registry = Registry::start(port, Mind::default()).await?;
+    // It comes back after all, and refuses at first.
+    let mind = Mind {
+        ahead_ms: HOUR_MS,
+        ..Mind::default()
+    };
+    let registry = Registry::start(port, mind).await?;
+    node.says("synchronise the clock").await?;
+    registry.change(|mind| mind.ahead_ms = 0);
     registry.hears(3).await?;
     node.stop(&data).await?;
     Ok(())

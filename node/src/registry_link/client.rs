@@ -91,6 +91,16 @@ impl CallError {
         }
     }
 
+    /// Returns what stays the same while calls fail for one reason. The text of a refusal may contain the time.
+    pub(super) fn cause(&self) -> String {
+        match self {
+            Self::Refused(problem) => {
+                format!("{} {} {}", problem.status, problem.kind, problem.code)
+            }
+            other => other.to_string(),
+        }
+    }
+
     /// Returns whether another key has the requested label, and has not failed yet.
     pub fn label_taken(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.kind == problem::LABEL_TAKEN)

@@ -299,7 +299,7 @@ where
 
     /// Registers; returns the pause between heartbeats.
     async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, CallError> {
-        let mut warned = false;
+        let mut logged = LoggedCause::default();
         let mut refused_since = None;
         loop {
             let request = (self.request)();
@@ -334,7 +334,7 @@ where
                 }
                 Err(error) if error.retryable() => {
                     refused_since = None;
-                    if !std::mem::replace(&mut warned, true) {
+                    if logged.is_new(&error) {
                         tracing::warn!(%error, "registration failed, retrying; block production is unaffected");
                     }
                     sleep(backoff.next_delay()).await;
@@ -350,13 +350,13 @@ where
 
     /// Sends heartbeats until the node must register again.
     async fn beat(&mut self, backoff: &mut Backoff, seq: &mut u64, interval: Duration) {
-        let mut warned = false;
+        let mut logged = LoggedCause::default();
         loop {
             *seq += 1;
             let beat = (self.heartbeat)(*seq);
             match self.client.heartbeat(&beat).await {
                 Ok(health) => {
-                    if std::mem::take(&mut warned) {
+                    if logged.0.take().is_some() {
                         tracing::info!("heartbeats reach the registry again");
                     }
                     backoff.reset();
@@ -372,7 +372,7 @@ where
                     }
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut warned, true) {
+                    if logged.is_new(&error) {
                         tracing::warn!(%error, "heartbeat failed, retrying; block production is unaffected");
                     }
                     sleep(backoff.next_delay().min(interval)).await;
@@ -388,6 +388,16 @@ where
         if self.updates.try_send(update).is_err() {
             tracing::debug!("an update from the registry was dropped: its queue is full");
         }
+    }
+}
+
+/// The cause of the last failed call. Each new one is logged, or an outage of the registry would hide the refusal that follows it.
+#[derive(Default)]
+struct LoggedCause(Option<String>);
+
+impl LoggedCause {
+    fn is_new(&mut self, error: &CallError) -> bool {
+        self.0.replace(error.cause()) != self.0
     }
 }
 
