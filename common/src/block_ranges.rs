@@ -3,7 +3,10 @@
 use std::{fmt, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{
+    PartialSchema, ToSchema,
+    openapi::{ArrayBuilder, Ref, RefOr, Schema},
+};
 
 use crate::ids::Height;
 
@@ -11,7 +14,7 @@ use crate::ids::Height;
 const NAMED_RANGES: usize = 4;
 
 /// A set of heights: the first and last height of each range, ascending, with gaps between the ranges.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<[Height; 2]>")]
 pub struct BlockRanges(Vec<[Height; 2]>);
 
@@ -102,6 +105,23 @@ impl BlockRanges {
         self.with(&gaps.into())
     }
 }
+
+// A derived schema would omit the length of a range.
+impl PartialSchema for BlockRanges {
+    fn schema() -> RefOr<Schema> {
+        let range = ArrayBuilder::new()
+            .items(Ref::from_schema_name(Height::name()))
+            .min_items(Some(2))
+            .max_items(Some(2));
+        let description = "A set of heights: the first and last height of each range, ascending, with gaps between the ranges.";
+        ArrayBuilder::new()
+            .items(range)
+            .description(Some(description))
+            .into()
+    }
+}
+
+impl ToSchema for BlockRanges {}
 
 impl From<Vec<[Height; 2]>> for BlockRanges {
     fn from(mut ranges: Vec<[Height; 2]>) -> Self {

@@ -124,6 +124,7 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
     responses(
         (status = 200, body = HistoryWork),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 404, body = Problem, description = "the genesis is still forming"),
         (status = 422, body = Problem, description = "the body is invalid"),
     )
 )]
@@ -133,10 +134,12 @@ pub(super) async fn offer(
 ) -> Result<Json<HistoryWork>, ApiError> {
     let offer: HistoryOffer = call.json()?;
     let (reader, holds, is_managed) = (offer.reader, offer.holds.clone(), call.is_managed);
-    let work = api
-        .registry
-        .with_core(move |core, at| core.history_offered(at.now, offer, is_managed));
-    let mut work = work.await?.ok_or(RequestFault::Busy)?;
+    let work = api.registry.with_core(move |core, at| {
+        core.genesis().ok_or(RequestFault::NoGenesis)?;
+        core.history_offered(at.now, offer, is_managed)
+            .ok_or(RequestFault::Busy)
+    });
+    let mut work = work.await??;
     if holds.is_some_and(|holds| !holds.within(&work.missing).is_empty()) {
         work.request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
     }
@@ -147,7 +150,7 @@ pub(super) async fn offer(
 #[utoipa::path(
     put, path = "/history/answers/{id}", operation_id = "answer_history", tag = "operator", security(("admin" = [])),
     params(("id" = ProcessId, Path, description = "ID of the request")),
-    request_body(content = String, content_type = "application/octet-stream"),
+    request_body(content = Option<String>, content_type = "application/octet-stream", description = "empty if the reader does not know the request"),
     responses(
         (status = 204, description = "passed on, unless the node has given up"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
