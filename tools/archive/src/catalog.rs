@@ -371,6 +371,30 @@ impl Catalog {
         ranges
     }
 
+    /// Returns the restorable heights on both sides of each gap that shows a lost segment of a chain's own timeline.
+    pub fn breaks(&self, line: &Timelines) -> Vec<(Height, Height)> {
+        let (timeline, history) = (TimelineId::from(line.current()), self.history(line));
+        let is_break = |(good, next): &(Height, Height)| {
+            // Bases that were taken without --follow have no segments between them.
+            let mut later = self.segments.iter().filter(|segment| {
+                segment.timeline == timeline
+                    && segment.first > good.next()
+                    && segment.first <= *next
+            });
+            if !BlockRanges::of(*good, *next).without(&history).is_empty() {
+                return later.next().is_some();
+            }
+            // Retention leaves a segment that reaches past a kept base, and may stop anywhere below the timeline's oldest base.
+            let is_own_below = |base: &Base| base.timeline() == timeline && base.height() <= *good;
+            self.bases.iter().any(is_own_below) && later.any(|segment| segment.last <= *next)
+        };
+        let ranges = self.ranges(line);
+        let gaps = ranges
+            .windows(2)
+            .map(|pair| (*pair[0].end(), *pair[1].start()));
+        gaps.filter(is_break).collect()
+    }
+
     /// Returns the heights above `end`, and up to `target`, that no segment of a timeline holds.
     pub(crate) fn gaps(
         &self,

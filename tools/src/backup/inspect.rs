@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Branch, Segment};
+use axolotl_archive::{ArchiveError, Branch};
 use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
@@ -239,17 +239,9 @@ fn archive(
             .then(|| "the archive has no base snapshot yet".to_owned()),
     );
     for (shown, branch) in timelines.iter().zip(&listed.branches) {
-        for pair in shown.restorable.windows(2) {
-            let ((_, good), (next, _)) = (pair[0], pair[1]);
-            // Bases that were taken without --follow have no segments between them.
-            let is_beyond_gap = |segment: &Segment| {
-                segment.timeline == branch.id
-                    && segment.first > good.next()
-                    && segment.first <= next
-            };
-            if listed.catalog.segments.iter().any(is_beyond_gap) {
-                faults.push(format!("timeline {}: block {} is missing or damaged, so no height between {good} and {next} can be restored", shown.timeline, good.next()));
-            }
+        let lines = branch.newest.iter().map(|newest| &newest.timelines);
+        for (good, next) in lines.flat_map(|line| listed.catalog.breaks(line)) {
+            faults.push(format!("timeline {}: block {} is missing or damaged, so no height between {good} and {next} can be restored", shown.timeline, good.next()));
         }
         let good = shown.restorable.last().map(|(_, last)| *last);
         if good < Some(shown.last_block) {

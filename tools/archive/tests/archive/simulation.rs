@@ -32,6 +32,7 @@ enum Mutant {
     ExpiresAcrossGaps,
     ExpiresStraddlingSegments,
     ExpiresBelowLaterTimeline,
+    BreaksIgnorePacks,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +46,7 @@ enum Violation {
     KeptPointLost,
     OtherTimelineLost,
     TooMuchKept,
+    FalseAlarm,
 }
 
 fn require(holds: bool, violation: Violation) -> Result<(), Violation> {
@@ -369,6 +371,8 @@ impl World {
             )
         };
         let before = observe(self);
+        let line = self.sites[site].line.clone();
+        let was_whole = before.3.iter().count() == 1 && self.catalog.breaks(&line).is_empty();
         let expired = self.expired(site, keep, floor);
         self.catalog
             .bases
@@ -384,6 +388,14 @@ impl World {
         )?;
         require(after.2 == before.2, Violation::OtherTimelineLost)?;
         require(after.3 == before.3, Violation::ReceiptsLost)?;
+        let mut seen = self.catalog.clone();
+        if self.mutant == Mutant::BreaksIgnorePacks {
+            seen.packs.clear();
+        }
+        require(
+            !was_whole || seen.breaks(&line).is_empty(),
+            Violation::FalseAlarm,
+        )?;
         let epoch = |site: usize| self.sites[site].line.current().epoch;
         let is_covered = |height| {
             self.is_packed(&self.sites[site], height)
@@ -517,6 +529,27 @@ fn routes_ranges_and_retention_agree_with_the_oracle() {
 }
 
 #[test]
+fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() {
+    let mut world = World {
+        sites: vec![Site {
+            line: Timelines::default(),
+            origin: 0,
+            blocks: vec![0, 0],
+        }],
+        catalog: Catalog::default(),
+        random: ChaCha8Rng::seed_from_u64(0),
+        mutant: Mutant::None,
+    };
+    world.take_base(0, 0, false);
+    world.sites[0].blocks.resize(10, 0);
+    world.take_base(0, 1, false);
+    world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
+    world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 6, 9)];
+    let breaks = world.catalog.breaks(&Timelines::default());
+    assert_eq!(breaks, [(Height(3), Height(9))]);
+}
+
+#[test]
 fn the_oracle_catches_each_mutant() {
     for (mutant, violation) in [
         (Mutant::RoutesFromAnyBase, Violation::AbandonedBlock),
@@ -524,6 +557,7 @@ fn the_oracle_catches_each_mutant() {
         (Mutant::RoutesFromOldestBase, Violation::WorseRoute),
         (Mutant::RangesSpanGaps, Violation::WrongRanges),
         (Mutant::IgnoresPacks, Violation::TooMuchKept),
+        (Mutant::BreaksIgnorePacks, Violation::FalseAlarm),
         (Mutant::CountsAbandonedPacks, Violation::OnlyCopyLost),
         (
             Mutant::ExpiresBaseOfUnpackedSegments,
