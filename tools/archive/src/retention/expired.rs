@@ -23,11 +23,13 @@ impl Expired {
         let is_own = |base: &Base| base.timeline() == timeline;
         let mut old = catalog.stages(line);
         let own = Vec::from_iter((0..old.len()).filter(|index| is_own(&old[*index].base)));
-        // A later timeline may branch off anywhere.
+        // A later timeline may branch off anywhere, even one of which only a pack is left.
+        let of_packs = catalog.packs.iter().map(|pack| pack.0.timeline);
         let is_newest = catalog
             .ends()
-            .keys()
-            .all(|other| *other == timeline || other.epoch < timeline.epoch);
+            .into_keys()
+            .chain(of_packs)
+            .all(|other| other == timeline || other.epoch < timeline.epoch);
         if !is_newest || own.len() <= keep.get() {
             return Self::default();
         }

@@ -528,8 +528,8 @@ fn routes_ranges_and_retention_agree_with_the_oracle() {
     }
 }
 
-#[test]
-fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() {
+/// Returns one site with bases at blocks 1 and 9.
+fn with_two_bases() -> World {
     let mut world = World {
         sites: vec![Site {
             line: Timelines::default(),
@@ -543,6 +543,23 @@ fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() 
     world.take_base(0, 0, false);
     world.sites[0].blocks.resize(10, 0);
     world.take_base(0, 1, false);
+    world
+}
+
+#[test]
+fn a_later_timeline_with_only_a_pack_stops_retention() {
+    let mut world = with_two_bases();
+    world.restore(0);
+    assert_eq!(world.expired(0, 1, 9).bases.len(), 1);
+    let first = world.sites[1].line.current().first.0;
+    let pack = Pack(world.segment(1, first, first));
+    world.catalog.packs.push(pack);
+    assert_eq!(world.expired(0, 1, 9), Expired::default());
+}
+
+#[test]
+fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() {
+    let mut world = with_two_bases();
     world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
     world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 6, 9)];
     let breaks = world.catalog.breaks(&Timelines::default());
