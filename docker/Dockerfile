@@ -1,4 +1,4 @@
-# Images for a machine that has Docker only: builds the programs from source. Takes 30 to 40 minutes
+# Images for a machine that has Docker only: builds the programs from source. Takes 8 to 40 minutes
 # on two cores, and pulls the Rust image. With the program installed, `axolotl build-images` takes seconds.
 #
 #   docker build --target node     -t axolotl-node     -f docker/Dockerfile .

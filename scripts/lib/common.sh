@@ -191,7 +191,7 @@ binaries() {
 # Sets `program`, after building it if need be: with cargo, or else inside Docker.
 need_program() {
     if [[ -z ${AXOLOTL_BIN:-} ]] && ! find_cargo && docker_answers; then
-        say "Rust is not installed; building inside Docker (the first time takes 30 to 40 minutes on two cores) …"
+        say "Rust is not installed; building inside Docker (the first time takes 8 to 40 minutes on two cores) …"
         local image container
         image=$(docker build --quiet --target node -f "$repository/docker/Dockerfile" "$repository")
         container=$(docker create "$image")
@@ -200,7 +200,7 @@ need_program() {
         docker rm "$container" >/dev/null
     elif [[ -z ${AXOLOTL_BIN:-} ]]; then
         need_cargo
-        [[ -x $(binaries)/axolotl ]] || say "Building (the first time takes 30 to 40 minutes on two cores) …"
+        [[ -x $(binaries)/axolotl ]] || say "Building (the first time takes 8 to 40 minutes on two cores) …"
         build_program
     fi
     program=$(binaries)/axolotl
