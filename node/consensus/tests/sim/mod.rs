@@ -7,6 +7,7 @@
 pub(crate) mod budgets;
 pub(crate) mod byzantine;
 pub(crate) mod charters;
+pub(crate) mod digest;
 pub(crate) mod disk;
 pub(crate) mod disk_faults;
 pub(crate) mod execution;

@@ -58,6 +58,8 @@ impl World {
         bytes: &Arc<[u8]>,
         duplicate: bool,
     ) -> Vec<Effect> {
+        self.digest.add_bytes(bytes);
+
         let Some(running) = self.nodes[to].running.as_mut() else {
             return Vec::new();
         };

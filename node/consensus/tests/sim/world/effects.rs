@@ -64,12 +64,16 @@ impl World {
     }
 
     pub(super) fn perform_one(&mut self, node: usize, effect: Effect) -> Result<(), Violation> {
+        self.digest.add(self.now, node, &effect);
+
         let boot = self.nodes[node].boot;
         match effect {
             Effect::Append(record) => {
                 self.check_verdict(node, &record.entry)?;
                 self.check_frontier(node, &record.entry)?;
-                self.nodes[node].disk.append(&record.encode());
+                let bytes = record.encode();
+                self.digest.add_bytes(&bytes);
+                self.nodes[node].disk.append(&bytes);
             }
             Effect::Flush => self.nodes[node].disk.flush(),
             Effect::Broadcast(message) => self.broadcast(node, message)?,

@@ -199,6 +199,8 @@ impl World {
 
     /// Performs or fails an action of the runtime; the registry may be dead by now.
     pub(super) fn command(&mut self, which: Reply, command: Command) -> Result<(), Violation> {
+        self.digest.add(self.now, which.slot, &command);
+
         let waits = self.process(which).is_some();
         let arrived = waits || self.rng.random_bool(0.5);
         let is_done = arrived && self.takes(which.slot, &command);

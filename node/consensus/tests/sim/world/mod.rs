@@ -73,6 +73,7 @@ use self::{
     turns::Turns,
 };
 use super::{
+    digest::EffectDigest,
     execution::Judged,
     faults::{Fault, Plan},
     invariants::{Invariants, Violation},
@@ -388,6 +389,7 @@ pub(crate) struct World {
     healed: bool,
     goal: Option<Height>,
     trace: String,
+    digest: EffectDigest,
     /// Blocks that were ever proposed.
     proposed: BTreeMap<Hash, Block>,
     late: BTreeSet<Height>,
@@ -459,6 +461,7 @@ impl World {
             healed: false,
             goal: None,
             trace: String::new(),
+            digest: EffectDigest::from_environment(),
             proposed: BTreeMap::new(),
             late: BTreeSet::new(),
             first_block: None,
@@ -490,7 +493,10 @@ impl World {
     /// # Errors
     /// The first broken invariant.
     pub(crate) fn run(mut self) -> Result<Outcome, (Violation, String)> {
-        match self.run_to_end() {
+        let result = self.run_to_end();
+        self.digest.write(self.setup.seed);
+
+        match result {
             Ok(()) => Ok(Outcome {
                 cycles: self.cycles(),
                 blocks: self.origin.blocks_up_to(self.nodes[0].disk.chain.height()),

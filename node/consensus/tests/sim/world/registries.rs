@@ -129,6 +129,7 @@ impl World {
     ) -> Result<(), Violation> {
         let mut effects = effects.into_iter();
         while let Some(effect) = effects.next() {
+            self.digest.add(self.now, which.slot, &effect);
             match effect {
                 // Traps count the writes that decide something.
                 Effect::Persist(write @ (Write::Certified(_) | Write::EpochEnd(_))) => {
