@@ -1,5 +1,6 @@
 //! The phases of a run: faults, their end, and the required result.
 
+use axolotl_common::sim_assert::Assertions;
 use axolotl_common::{Height, registry_api::RecoveryPhase};
 
 use super::{Event, GRACE, MAX_EVENTS, MAX_TRACE, Phase, World};
@@ -24,6 +25,9 @@ const OPERATOR: Micros = 4_000_000;
 
 impl World {
     pub(super) fn run_to_end(&mut self) -> Result<(), Violation> {
+        // A mutant must be found by the harm that it does, and not by an assertion on the way.
+        let assertions = (!cfg!(mutants)).then(Assertions::enable);
+
         for node in 0..self.nodes.len() {
             self.boot(node)?;
         }
@@ -40,6 +44,9 @@ impl World {
             }
             if let Some(event) = self.lasting.admit(*event) {
                 self.handle(event)?;
+            }
+            if let Some(failure) = assertions.as_ref().and_then(Assertions::first_failure) {
+                self.broken("assertion", failure.to_string())?;
             }
             if self.is_over()? {
                 self.check_turns()?;
