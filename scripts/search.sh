@@ -80,7 +80,7 @@ search "$first_seed" 0 'binary(simulation) | (package(axolotl-archive) & test(si
 
 for ((seed = first_seed; seed < first_seed + rounds; seed++)); do
     step "real processes: seed $seed"
-    search "$seed" 1 'test(/(lifetime|restoring::commands)::first_seed|a_drawn_story/)'
+    search "$seed" 1 'test(/(lifetime|restoring::commands)::first_seed|random_fault_sequences/)'
 done
 
 ((${#replays[@]} == 0)) || die "${#replays[@]} searches failed. These commands replay them:" "${replays[@]}"

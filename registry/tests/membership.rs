@@ -157,7 +157,7 @@ fn names(record: &SignedRecord) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wish_outside_of_the_limits_is_refused_with_them() {
+async fn a_scale_target_out_of_range_is_refused_with_the_allowed_limits() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, nodes) = four(dir.path()).await;
     for target in ["0", "1", "11"] {
@@ -192,7 +192,7 @@ async fn a_wish_outside_of_the_limits_is_refused_with_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_is_added_once_it_is_level_and_the_wish_survives_a_restart() {
+async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     let answer = nodes

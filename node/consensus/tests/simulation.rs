@@ -42,47 +42,47 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 pub(crate) const SEEDS: u64 = 300;
 
 #[test]
-fn one_validator() {
+fn one_validator_stays_safe_and_live_under_random_faults() {
     run_seeds(1, 0, SEEDS);
 }
 
 #[test]
-fn two_validators() {
+fn two_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(2, 0, SEEDS);
 }
 
 #[test]
-fn three_validators() {
+fn three_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(3, 0, SEEDS);
 }
 
 #[test]
-fn four_validators() {
+fn four_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(4, 0, SEEDS);
 }
 
 #[test]
-fn four_validators_one_liar() {
+fn four_validators_tolerate_random_faults_with_one_byzantine() {
     run_seeds(4, 1, SEEDS);
 }
 
 #[test]
-fn five_validators() {
+fn five_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(5, 0, SEEDS);
 }
 
 #[test]
-fn six_validators() {
+fn six_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(6, 0, SEEDS);
 }
 
 #[test]
-fn seven_validators() {
+fn seven_validators_stay_safe_and_live_under_random_faults() {
     run_seeds(7, 0, SEEDS);
 }
 
 #[test]
-fn seven_validators_two_liars() {
+fn seven_validators_tolerate_random_faults_with_two_byzantine() {
     run_seeds(7, 2, SEEDS);
 }
 
@@ -102,7 +102,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
-fn nothing_goes_wrong_when_nothing_goes_wrong() {
+fn without_faults_every_block_is_decided_in_the_first_round() {
     for n in [1, 2, 3, 4, 7] {
         let setup = Setup {
             plan: Plan::quiet(n),
@@ -125,7 +125,7 @@ fn nothing_goes_wrong_when_nothing_goes_wrong() {
 /// A restored backup of one of four validators, which counts as the one faulty validator: the others continue, and
 /// the amnesia check must detect the backup before the validator signs anything twice.
 #[test]
-fn a_rolled_back_volume_signs_nothing() {
+fn a_validator_with_a_rolled_back_volume_is_detected_and_never_double_signs() {
     let mut found = 0;
     for seed in 0..60 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -168,7 +168,7 @@ fn holds(seeds: u64, setup: impl Fn(u64) -> Setup) {
 
 /// Schedules that show the effect of a broken rule: the package `mutants` breaks the rules.
 #[test]
-fn what_finds_a_broken_rule_breaks_nothing_by_itself() {
+fn the_schedules_of_the_mutation_tests_pass_with_all_rules_enabled() {
     holds(5, schedules::decided_alone);
     holds(5, schedules::two_liars_of_seven);
     holds(10, schedules::three_slow);
@@ -184,7 +184,7 @@ fn what_finds_a_broken_rule_breaks_nothing_by_itself() {
 }
 
 #[test]
-fn one_change_of_the_validators_takes_force() {
+fn a_validator_set_change_starts_a_new_epoch() {
     for seed in 0..20 {
         match run(schedules::one_change(seed)) {
             Ok(outcome) => assert!(outcome.epochs > 0, "seed {seed}: nothing changed"),
@@ -194,7 +194,7 @@ fn one_change_of_the_validators_takes_force() {
 }
 
 #[test]
-fn a_fork_is_activated_by_a_quorum_that_knows_it() {
+fn a_fork_activates_only_if_a_quorum_of_validators_supports_it() {
     let stopped = |setup: fn(u64) -> Setup| {
         let ran = (0..8).map(|seed| match run(setup(seed)) {
             Ok(outcome) => outcome.tally.get("stopped before a fork").copied(),
@@ -209,7 +209,7 @@ fn a_fork_is_activated_by_a_quorum_that_knows_it() {
 /// Successive changes, each as soon as the registry wants: replacements, growth, shrinking, removal of the leader,
 /// records that expire.
 #[test]
-fn many_changes_in_a_row() {
+fn back_to_back_validator_set_changes_take_effect_safely() {
     for seed in 0..15 {
         let mut plan = Plan::quiet(7);
         plan.heal_at = 6_000_000;
@@ -234,7 +234,7 @@ fn many_changes_in_a_row() {
 /// However far a validator is, it leads in each cycle of terms (`check_turns` in `sim/world/turns.rs`); the rest of the time,
 /// nine blocks of ten, the one leads that reaches a quorum first.
 #[test]
-fn each_zone_leads_in_turn_and_the_best_one_most_of_the_time() {
+fn every_zone_leads_in_turn_and_the_lowest_latency_zone_builds_most_blocks() {
     for seed in 0..2 {
         let outcome = match run(schedules::zones_in_long_terms(seed)) {
             Ok(outcome) => outcome,
@@ -253,7 +253,7 @@ fn each_zone_leads_in_turn_and_the_best_one_most_of_the_time() {
 
 /// Leaders that pass the lead on among themselves, or to strangers, keep nobody from leading in turn.
 #[test]
-fn no_name_of_a_successor_keeps_a_validator_from_its_turn() {
+fn leaders_naming_arbitrary_successors_cannot_deny_a_validator_its_turn() {
     holds(2, |seed| {
         let mut setup = schedules::zones(seed);
         setup.turns.whims = true;
@@ -262,7 +262,7 @@ fn no_name_of_a_successor_keeps_a_validator_from_its_turn() {
 }
 
 #[test]
-fn a_chain_goes_on_soon_after_its_best_zone_is_lost() {
+fn blocks_resume_within_3_s_after_the_lowest_latency_zone_is_lost() {
     for seed in 0..4 {
         match run(schedules::zone_lost(seed)) {
             Ok(outcome) => {
@@ -311,7 +311,7 @@ fn twenty_seconds(
 /// No certificate ever contains the distant validator's signature, and nobody considers it silent: under load and
 /// idle, at up to twice the time that light takes to the other side of the globe.
 #[test]
-fn a_far_validator_is_never_taken_for_silent() {
+fn a_high_latency_validator_is_never_considered_silent() {
     for seed in 0..2 {
         for (n, one_way, transaction_every) in [
             (4, 60_000, 50_000),
@@ -333,7 +333,7 @@ fn a_far_validator_is_never_taken_for_silent() {
 }
 
 #[test]
-fn a_validator_whose_votes_are_lost_is_found_silent_by_all_others_and_nobody_else_is() {
+fn only_the_validator_whose_votes_are_lost_is_considered_silent_by_its_peers() {
     for seed in 0..2 {
         for (n, transaction_every) in [(4, 50_000), (4, 20_000_000), (7, 300_000)] {
             let lost = n - 1;
@@ -356,7 +356,7 @@ fn a_validator_whose_votes_are_lost_is_found_silent_by_all_others_and_nobody_els
 }
 
 #[test]
-fn the_strict_check_fails_while_a_seat_waits_for_approval() {
+fn the_strict_health_check_fails_while_a_seat_waits_for_approval() {
     for seed in sim::seeds(3) {
         // The seat is never filled, so the run ends at its deadline. A check that passed would have ended it as `green`.
         let (violation, _) = run(sim::fleets::seat_unapproved(seed)).err().unwrap();

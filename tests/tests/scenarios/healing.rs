@@ -336,8 +336,8 @@ async fn a_program_that_cannot_run_is_started_seldom() -> anyhow::Result<()> {
 /// Validators are killed, stopped and paused, and others wished for, one after the other and without waiting until the
 /// last thing has healed.
 #[tokio::test(flavor = "multi_thread")]
-async fn faults_and_wishes_at_random_lose_nothing() -> anyhow::Result<()> {
-    let mut dice = Dice::new("faults_and_wishes_at_random_lose_nothing");
+async fn random_faults_and_scaling_lose_no_transaction() -> anyhow::Result<()> {
+    let mut dice = Dice::new("random_faults_and_scaling_lose_no_transaction");
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 4).await?;
     let (begun, mut faults) = (Instant::now(), 0);

@@ -101,7 +101,7 @@ fn but(names: &[&'static str], setup: Setup) -> Setup {
 // Deciding blocks.
 
 #[test]
-fn locks() {
+fn detects_a_prevote_that_ignores_the_lock() {
     finds(
         Mutant::LockIgnored,
         "agreement",
@@ -111,28 +111,28 @@ fn locks() {
 }
 
 #[test]
-fn quorums() {
+fn detects_a_quorum_that_is_one_vote_short() {
     finds(Mutant::QuorumMinusOne, "agreement", 100, |seed| {
         but(&["certificates"], schedules::two_liars_of_seven(seed))
     });
 }
 
 #[test]
-fn epochs() {
+fn detects_the_previous_validators_deciding_the_first_block_of_an_epoch() {
     finds(Mutant::EpochTakenLate, "epochs", 20, |seed| {
         but(&["certificates"], schedules::one_change(seed))
     });
 }
 
 #[test]
-fn the_log_comes_first() {
+fn detects_votes_sent_before_the_log_is_flushed() {
     finds(Mutant::LogNotFlushed, "double_sign", 500, |seed| {
         but(&["fitness"], random_setup(seed, 4, 0))
     });
 }
 
 #[test]
-fn consensus_does_not_start_below_its_log() {
+fn detects_consensus_resuming_below_the_highest_height_in_its_log() {
     // The signer alone turns the fork into a halt.
     finds(Mutant::ResumedBelowLog, "progress", 100, |seed| {
         but(&["fitness"], disk_faults::lost_tails(seed))
@@ -146,7 +146,7 @@ fn consensus_does_not_start_below_its_log() {
 }
 
 #[test]
-fn a_regained_block_needs_a_quorum() {
+fn detects_a_lost_block_restored_from_the_log_without_a_quorum_of_precommits() {
     finds(
         Mutant::RegainedWithoutQuorum,
         "certificates",
@@ -156,7 +156,7 @@ fn a_regained_block_needs_a_quorum() {
 }
 
 #[test]
-fn the_files_of_a_node_witness_each_other() {
+fn detects_a_node_ignoring_signs_of_lost_writes_in_its_own_files() {
     for mutant in [
         Mutant::CheckpointIgnored,
         Mutant::HoleIgnored,
@@ -168,14 +168,14 @@ fn the_files_of_a_node_witness_each_other() {
 }
 
 #[test]
-fn answers_cover_the_votes_from_before_a_restart() {
+fn detects_an_amnesia_check_that_relies_on_incomplete_answers_from_peers() {
     for mutant in [Mutant::AnswersNotReplayed, Mutant::AnswerFromAheadCounted] {
         finds(mutant, "double_sign", 1_000, disk_faults::damaged_disks);
     }
 }
 
 #[test]
-fn damage_costs_no_seat_that_it_need_not() {
+fn detects_a_node_that_stops_voting_needlessly_or_forever_after_log_damage() {
     finds(
         Mutant::EveryHoleMatters,
         "fitness",
@@ -191,7 +191,7 @@ fn damage_costs_no_seat_that_it_need_not() {
 }
 
 #[test]
-fn nobody_signs_against_the_frontier() {
+fn detects_a_validator_signing_although_it_is_known_to_be_behind_the_chain() {
     for mutant in [Mutant::SignedBelowFrontier, Mutant::LaterProofsDropped] {
         finds(mutant, "frontier", 30, histories::outrun);
     }
@@ -203,7 +203,7 @@ fn nobody_signs_against_the_frontier() {
 }
 
 #[test]
-fn the_registry_is_a_witness_of_every_epoch() {
+fn detects_a_registry_not_showing_rolled_back_validators_that_their_epoch_has_ended() {
     for mutant in [
         OfRegistry::EpochEndsWithheld,
         OfRegistry::EpochEndsNotStored,
@@ -220,7 +220,7 @@ fn the_registry_is_a_witness_of_every_epoch() {
 }
 
 #[test]
-fn a_refused_validator_is_shown_the_frontier() {
+fn detects_a_registry_withholding_proofs_of_progress_from_a_refused_validator() {
     finds(OfRegistry::RefusedShownNothing, "agreement", 400, |seed| {
         but(
             &["double_sign", "frontier", "records", "seals"],
@@ -230,27 +230,27 @@ fn a_refused_validator_is_shown_the_frontier() {
 }
 
 #[test]
-fn a_restarted_registry_keeps_old_copies_held() {
+fn detects_a_registry_letting_rolled_back_validators_vote_before_it_has_read_the_archive() {
     finds(OfRegistry::ReleasedBeforeArchive, "frontier", 400, |seed| {
         but(&["double_sign"], histories::reverted(seed))
     });
 }
 
 #[test]
-fn only_verified_proofs_stop_a_validator() {
+fn detects_a_validator_halted_by_a_false_proof_that_it_is_behind() {
     finds(Mutant::FrontierUnverified, "progress", 3, thefts::misled);
     finds(OfAll::SignatureEndsEpoch, "progress", 3, thefts::misled);
 }
 
 #[test]
-fn lost_blocks_are_regained_with_their_records() {
+fn detects_a_node_ignoring_epoch_records_when_it_restores_lost_blocks() {
     for mutant in [Mutant::StoredRecordIgnored, Mutant::AdoptedBlockUnproven] {
         finds(mutant, "progress", 200, histories::truncated);
     }
 }
 
 #[test]
-fn an_old_copy_is_exposed_for_good() {
+fn detects_a_node_that_overlooks_or_forgets_that_its_disk_was_rolled_back() {
     finds(
         Mutant::CertificateIgnored,
         "agreement",
@@ -263,7 +263,7 @@ fn an_old_copy_is_exposed_for_good() {
 }
 
 #[test]
-fn halts_are_reported_and_repairs_wait_for_no_health() {
+fn detects_unreported_halts_and_repairs_that_wait_for_a_healthy_chain() {
     finds(
         Mutant::HangUnreported,
         "progress",
@@ -280,7 +280,7 @@ fn halts_are_reported_and_repairs_wait_for_no_health() {
 }
 
 #[test]
-fn the_registry_believes_its_highest_certificate() {
+fn detects_a_registry_ignoring_or_forgetting_its_highest_commit_certificate() {
     for mutant in [
         OfRegistry::RecoveredBelowCertificate,
         OfRegistry::CertificateNotStored,
@@ -292,7 +292,7 @@ fn the_registry_believes_its_highest_certificate() {
 }
 
 #[test]
-fn a_store_that_lost_writes_needs_a_take_over() {
+fn detects_a_registry_acting_on_a_store_that_has_lost_writes() {
     finds(
         OfRegistry::LostWritesIgnored,
         "lost_writes",
@@ -302,7 +302,7 @@ fn a_store_that_lost_writes_needs_a_take_over() {
 }
 
 #[test]
-fn a_head_in_the_future_halts_nothing() {
+fn detects_a_node_rejecting_a_parent_block_whose_timestamp_is_ahead_of_its_clock() {
     finds(
         Mutant::FutureParentRefused,
         "progress",
@@ -312,7 +312,7 @@ fn a_head_in_the_future_halts_nothing() {
 }
 
 #[test]
-fn an_unfit_peer_is_no_witness() {
+fn detects_an_amnesia_check_that_trusts_a_peer_with_lost_votes() {
     finds(
         Mutant::UnfitAnswerCounted,
         "double_sign",
@@ -322,59 +322,59 @@ fn an_unfit_peer_is_no_witness() {
 }
 
 #[test]
-fn each_validator_leads_in_turn() {
+fn detects_a_leader_rotation_that_skips_validators() {
     finds(Mutant::TurnAfterBuilder, "turns", 3, schedules::zones);
 }
 
 // Executing blocks.
 
 #[test]
-fn a_block_is_built_under_its_epoch() {
+fn detects_a_leader_proposing_a_block_built_under_another_epoch() {
     finds(Mutant::BuiltBlockKept, "prevote", 300, |seed| {
         schedules::with_speeds(random_loss(seed))
     });
 }
 
 #[test]
-fn a_block_that_a_quorum_stands_behind_is_executed_to_its_end() {
+fn detects_a_time_limit_on_executing_a_block_that_a_quorum_supports() {
     finds(Mutant::BackedBlockLimited, "progress", 30, |seed| {
         but(&["executions"], schedules::locked_and_slow(seed))
     });
 }
 
 #[test]
-fn timeouts_follow_executions() {
+fn detects_timeouts_that_do_not_grow_with_slow_block_execution() {
     finds(Mutant::TimeoutCapped, "progress", 3, schedules::three_slow);
 }
 
 #[test]
-fn one_block_of_a_round_is_executed() {
+fn detects_a_node_executing_every_block_of_an_equivocating_proposer() {
     let setup = |seed| schedules::one_liar(seed, ActorKind::ManyBodies);
     finds(Mutant::EverySignedBlockExecuted, "executions", 8, setup);
 }
 
 #[test]
-fn an_execution_ends_with_its_round() {
+fn detects_a_block_execution_that_continues_after_its_round_has_ended() {
     let setup = |seed| schedules::one_liar(seed, ActorKind::SlowBodies);
     finds(Mutant::CheckWithoutEnd, "progress", 8, setup);
 }
 
 #[test]
-fn a_heavy_round_waits_for_its_block() {
+fn detects_a_timeout_that_is_not_extended_for_an_announced_heavy_block() {
     finds(Mutant::HeavyRoundNotExtended, "heavy blocks", 4, |seed| {
         Heavy::new(3_500, true).among(4, seed)
     });
 }
 
 #[test]
-fn a_failed_heavy_block_is_given_up() {
+fn detects_a_leader_proposing_a_heavy_block_again_after_its_round_failed() {
     finds(Mutant::HeavyBlockKept, "heavy blocks", 4, |seed| {
         Heavy::new(20_000, false).among(1, seed)
     });
 }
 
 #[test]
-fn followers_bound_the_share_of_heavy_rounds() {
+fn detects_validators_granting_a_leader_unlimited_extended_rounds_for_heavy_blocks() {
     let greedy = Heavy {
         greedy: Some(0),
         ..Heavy::new(1_000, true)
@@ -387,7 +387,7 @@ fn followers_bound_the_share_of_heavy_rounds() {
 // Lost quorums: rules of a node.
 
 #[test]
-fn seals() {
+fn detects_a_seal_that_is_reported_but_not_logged() {
     finds(
         Mutant::SealNotLogged,
         "seals",
@@ -397,26 +397,26 @@ fn seals() {
 }
 
 #[test]
-fn a_state_that_is_taken_over_leaves_the_seal() {
+fn detects_a_node_forgetting_its_seal_after_state_sync() {
     let setup = schedules::sealed_while_copying;
     finds(Mutant::SealDropped, "seals", 20, setup);
 }
 
 #[test]
-fn an_imported_state_votes_with_no_old_key() {
+fn detects_a_validator_key_voting_from_a_new_volume_after_a_snapshot_import() {
     finds(Mutant::VolumeIgnored, "agreement", 20, |seed| {
         but(&["wiped", "double_sign"], schedules::imported(seed))
     });
 }
 
 #[test]
-fn blocks_stay_for_those_who_come_back() {
+fn detects_pruning_of_blocks_that_an_absent_validator_still_needs() {
     let setup = schedules::back_after_pruning;
     finds(Mutant::PrunedAboveHeads, "progress", 20, setup);
 }
 
 #[test]
-fn the_veto() {
+fn detects_a_node_sealing_its_epoch_while_the_chain_is_alive() {
     finds(
         Mutant::VetoIgnored,
         "healthy",
@@ -426,7 +426,7 @@ fn the_veto() {
 }
 
 #[test]
-fn only_proven_exits_shorten_the_veto() {
+fn detects_early_sealing_without_proof_that_the_missing_validators_are_gone() {
     finds(Mutant::ExitsAssumed, "sealed", 3, vetoes::two_silent);
     finds(
         Mutant::OneExitSuffices,
@@ -447,7 +447,7 @@ fn only_proven_exits_shorten_the_veto() {
 }
 
 #[test]
-fn heartbeats_of_a_voting_quorum_keep_the_veto_up() {
+fn detects_a_seal_veto_that_ignores_live_heartbeats_or_counts_replayed_or_sealed_ones() {
     finds(
         Mutant::ContactIgnored,
         "sealed",
@@ -464,7 +464,7 @@ fn heartbeats_of_a_voting_quorum_keep_the_veto_up() {
 }
 
 #[test]
-fn blocks_are_rare_only_while_nothing_needs_them() {
+fn detects_a_chain_keeping_its_long_idle_interval_while_blocks_are_needed() {
     finds(
         Mutant::MissedHeartbeatStaysIdle,
         "late",
@@ -492,45 +492,45 @@ fn blocks_are_rare_only_while_nothing_needs_them() {
 }
 
 #[test]
-fn the_fence() {
+fn detects_a_node_obeying_a_registry_that_should_be_fenced() {
     let setup = schedules::two_registries_in_turn;
     finds(Mutant::FenceIgnored, "records", 20, setup);
 }
 
 #[test]
-fn a_veto_comes_before_a_promise() {
+fn detects_a_node_promising_a_ballot_before_it_checks_its_seal_veto() {
     finds(Mutant::PromisedBeforeVeto, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
-fn numbers_leave_room_above_them() {
+fn detects_unbounded_jumps_in_ballot_or_epoch_numbers() {
     finds(OfAll::NumbersJump, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
-fn a_conflict_is_found_last() {
+fn detects_a_node_stopping_for_a_conflicting_record_before_validating_it() {
     finds(OfAll::ConflictFirst, "agreement", 5, thefts::sabotaged);
 }
 
 #[test]
-fn a_valid_record_stops_the_nodes_that_contradict_it() {
+fn detects_a_node_still_voting_after_a_valid_record_contradicts_its_chain() {
     let setup = schedules::quorum_back_after_its_loss;
     // The registry's proof that the epoch has ended would stop them too.
     OfRegistry::EpochEndsWithheld.during(|| finds(OfAll::ConflictIgnored, "one_chain", 5, setup));
 }
 
 #[test]
-fn a_forced_record_rests_on_a_survivor() {
+fn detects_a_forced_recovery_accepted_without_a_sealed_survivor() {
     finds(OfAll::ForcedUnfounded, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
-fn no_node_leaves_a_living_chain_for_a_restart() {
+fn detects_a_node_following_a_chain_restart_on_the_authoritys_signature_alone() {
     finds(Mutant::RestartAlone, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
-fn a_planned_record_gives_an_owner_no_second_seat() {
+fn detects_a_planned_record_that_bypasses_the_owners_control_of_their_seats() {
     for rule in [
         OfAll::EndorsementUnchecked,
         OfAll::OwnersNotAsked,
@@ -543,7 +543,7 @@ fn a_planned_record_gives_an_owner_no_second_seat() {
 }
 
 #[test]
-fn appointments_by_owners() {
+fn detects_an_appointed_registry_that_lacks_owner_approval_or_drops_a_staged_draft() {
     finds(OfAll::AnybodyAppoints, "appointment", 2, charters::minority);
     finds(
         OfAll::AnybodyAppoints,
@@ -566,7 +566,7 @@ fn appointments_by_owners() {
 }
 
 #[test]
-fn late_approvals() {
+fn detects_a_late_approval_enacting_a_withdrawn_proposal_or_a_set_without_a_quorum() {
     finds(
         Mutant::DeadSetApproved,
         "progress",
@@ -582,7 +582,7 @@ fn late_approvals() {
 }
 
 #[test]
-fn the_enforced_fault_model() {
+fn detects_a_recovery_that_breaks_the_rules_of_the_byzantine_fault_model() {
     finds(OfAll::FaultModelIgnored, "agreement", 12, charters::split);
     finds(Mutant::SecondDraftStaged, "agreement", 12, charters::split);
     finds(
@@ -594,39 +594,39 @@ fn the_enforced_fault_model() {
 }
 
 #[test]
-fn a_recovery_gives_an_owner_no_second_seat() {
+fn detects_a_recovery_giving_one_owners_seat_to_another() {
     for rule in [OfAll::EndorsementUnchecked, OfAll::RecoveryMovesSeats] {
         finds(rule, "owners", 8, owners::recovered);
     }
 }
 
 #[test]
-fn a_take_over_needs_an_appointment() {
+fn detects_a_registry_takeover_without_an_appointment() {
     finds(OfAll::TakeOverUnappointed, "progress", 5, thefts::intruded);
 }
 
 #[test]
-fn no_directive_stops_a_validator() {
+fn detects_a_validator_obeying_a_stop_directive_on_a_chain_with_offline_keys() {
     finds(Mutant::ValidatorStopped, "progress", 5, thefts::intruded);
 }
 
 #[test]
-fn a_successor_has_a_counter_that_all_nodes_accept() {
+fn detects_a_stolen_key_raising_start_counters_until_no_new_registry_is_accepted() {
     finds(OfAll::StartsRatchet, "progress", 10, thefts::usurped);
 }
 
 #[test]
-fn a_seal_leaves_a_number_for_the_record() {
+fn detects_a_node_sealing_an_epoch_far_above_the_current_one() {
     finds(Mutant::SealJumps, "progress", 10, thefts::usurped);
 }
 
 #[test]
-fn a_planned_record_leaves_a_number_for_a_recovery() {
+fn detects_a_planned_record_that_leaves_no_epoch_number_for_a_recovery() {
     finds(Mutant::LastNumberUsed, "progress", 20, thefts::locked);
 }
 
 #[test]
-fn survivors_report_the_record_that_they_are_locked_on() {
+fn detects_a_recovery_ignoring_the_record_that_survivors_are_locked_on() {
     finds(
         OfRegistry::LockedRecordIgnored,
         "progress",
@@ -636,29 +636,29 @@ fn survivors_report_the_record_that_they_are_locked_on() {
 }
 
 #[test]
-fn a_reported_record_needs_the_signatures_of_validators() {
+fn detects_a_registry_adopting_a_reported_record_that_only_the_authority_signed() {
     finds(OfRegistry::ReportBelieved, "progress", 5, thefts::forged);
 }
 
 // Changes of the validators.
 
 #[test]
-fn needless_records_wait() {
+fn detects_a_needless_epoch_record_accepted_without_the_change_delay() {
     finds(Mutant::RenumberedAtOnce, "progress", 3, thefts::renumbered);
 }
 
 #[test]
-fn a_seat_is_taken_only_from_the_silent() {
+fn detects_a_live_validator_losing_its_seat_without_the_change_delay() {
     finds(Mutant::ChangeDelayIgnored, "seats", 5, fleets::raided);
 }
 
 #[test]
-fn a_proposed_change_is_judged_by_each_validator() {
+fn detects_a_validator_voting_for_another_proposers_set_change_without_checking_it() {
     finds(Mutant::ObjectionIgnored, "seats", 5, thefts::proposed);
 }
 
 #[test]
-fn a_change_with_a_quorum_of_prevotes_is_not_judged_again() {
+fn detects_a_validator_rejecting_a_set_change_that_a_quorum_has_prevoted_for() {
     finds(
         Mutant::BackedChangeJudged,
         "progress",
@@ -668,12 +668,12 @@ fn a_change_with_a_quorum_of_prevotes_is_not_judged_again() {
 }
 
 #[test]
-fn a_replaced_authority_changes_nothing() {
+fn detects_votes_for_changes_signed_by_a_replaced_authority_key() {
     finds(Mutant::ReplacedObeyed, "authority", 5, thefts::replaced);
 }
 
 #[test]
-fn a_refused_change_costs_few_rounds() {
+fn detects_leaders_wasting_rounds_on_a_change_that_validators_reject() {
     for mutant in [
         Mutant::OfferedUnjudged,
         Mutant::OfferedInEveryRound,
@@ -684,7 +684,7 @@ fn a_refused_change_costs_few_rounds() {
 }
 
 #[test]
-fn a_missing_epoch_is_learned_from_more_than_the_liars() {
+fn detects_a_registry_learning_a_missing_epoch_from_a_single_validator() {
     finds(
         OfRegistry::LiarsNameSuccessor,
         "learned",
@@ -694,18 +694,18 @@ fn a_missing_epoch_is_learned_from_more_than_the_liars() {
 }
 
 #[test]
-fn a_seat_goes_to_nodes_that_accept_it() {
+fn detects_a_seat_given_to_a_node_that_did_not_accept_it() {
     finds(Mutant::SeatNotAccepted, "seats", 5, fleets::raided);
 }
 
 #[test]
-fn a_reward_needs_the_offline_keys() {
+fn detects_a_reward_change_without_the_approval_of_the_offline_keys() {
     let setup = |seed| schedules::params(seed, true, 1);
     finds(Mutant::WaitingApprovesParams, "approval", 3, setup);
 }
 
 #[test]
-fn the_short_form_binds_its_record_and_needs_adoption() {
+fn detects_a_short_form_signature_accepted_for_an_altered_record_or_before_adoption() {
     use sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     let altered = |seed| schedules::short_signed(seed, &[Adoption, Altered]);
     finds(OfAll::ShortFormWithoutDigest, "approval", 3, altered);
@@ -714,25 +714,25 @@ fn the_short_form_binds_its_record_and_needs_adoption() {
 }
 
 #[test]
-fn a_fork_needs_a_quorum_that_knows_it() {
+fn detects_a_vote_to_activate_a_fork_that_the_node_does_not_know() {
     let setup = schedules::fork_without_quorum;
     finds(Mutant::UnknownForkActivated, "progress", 5, setup);
 }
 
 #[test]
-fn staging() {
+fn detects_a_recovery_draft_acknowledged_before_it_is_durable() {
     finds(Mutant::StagedTooLate, "staging", 50, random_loss);
 }
 
 #[test]
-fn locks_are_stated() {
+fn detects_a_survivor_not_reporting_its_lock_from_a_later_round() {
     finds(Mutant::LaterLockHidden, "agreement", 200, random_loss);
 }
 
 // Lost quorums: rules of a registry.
 
 #[test]
-fn a_registry_is_met_first() {
+fn detects_a_recovery_by_a_registry_that_no_quorum_has_met_since_its_start() {
     finds(
         OfRegistry::UnmetStart,
         "copies",
@@ -742,13 +742,13 @@ fn a_registry_is_met_first() {
 }
 
 #[test]
-fn a_lease_shows_the_newest_store() {
+fn detects_a_recovery_from_a_store_that_the_lease_shows_to_be_stale() {
     let setup = schedules::older_store_under_the_lease;
     finds(OfRegistry::NewerStoreIgnored, "copies", 5, setup);
 }
 
 #[test]
-fn a_record_is_signed_under_the_newest_ballot() {
+fn detects_a_record_signed_under_a_superseded_ballot() {
     finds(
         OfRegistry::OldBallotSigned,
         "ballots",
@@ -758,7 +758,7 @@ fn a_record_is_signed_under_the_newest_ballot() {
 }
 
 #[test]
-fn a_number_has_one_record() {
+fn detects_a_store_accepting_two_records_for_one_epoch_number() {
     finds(
         OfRegistry::RecordReplaced,
         "records",
@@ -770,36 +770,36 @@ fn a_number_has_one_record() {
 // Nodes that the registry starts and stops.
 
 #[test]
-fn never_below_a_quorum() {
+fn detects_a_validator_set_change_without_a_live_quorum() {
     finds(OfRegistry::QuorumIgnored, "quorum", 20, fleets::two_stopped);
 }
 
 #[test]
-fn one_replacement_for_one_failure() {
+fn detects_a_second_replacement_for_one_failed_validator() {
     let setup = fleets::one_stopped;
     finds(OfRegistry::ReplacementRepeated, "replacements", 20, setup);
 }
 
 #[test]
-fn never_above_the_maximum() {
+fn detects_a_registry_exceeding_the_maximum_number_of_nodes() {
     let setup = fleets::two_frozen_and_no_room;
     finds(OfRegistry::RoomIgnored, "room", 20, setup);
 }
 
 #[test]
-fn validators_come_before_spares() {
+fn detects_a_spare_added_while_a_validator_awaits_replacement() {
     let setup = |seed| fleets::stopped_beside_spares(seed, 2);
     finds(OfRegistry::SpareBeforeValidator, "spares", 4, setup);
 }
 
 #[test]
-fn a_seat_moves_only_to_even_out_the_zones() {
+fn detects_a_seat_move_that_does_not_improve_the_zone_balance() {
     let setup = |seed| fleets::stopped_beside_spares(seed, 1);
     finds(OfRegistry::MovedInVain, "moves", 4, setup);
 }
 
 #[test]
-fn a_reserved_zone_goes_only_after_its_seats_have_moved() {
+fn detects_a_zone_reported_ready_for_maintenance_before_its_seats_have_moved() {
     finds(
         OfRegistry::ZoneLeavesEarly,
         "maintenance",
@@ -809,7 +809,7 @@ fn a_reserved_zone_goes_only_after_its_seats_have_moved() {
 }
 
 #[test]
-fn a_reserved_zone_keeps_its_other_seats() {
+fn detects_the_replacement_of_a_validator_whose_zone_is_under_maintenance() {
     finds(
         OfRegistry::ReservedSeatReplaced,
         "maintenance",
@@ -819,7 +819,7 @@ fn a_reserved_zone_keeps_its_other_seats() {
 }
 
 #[test]
-fn readiness_counts_the_spares_that_would_be_left() {
+fn detects_a_readiness_report_promising_a_recovery_without_enough_spares() {
     finds(
         OfRegistry::SparesNotCounted,
         "progress",
@@ -829,7 +829,7 @@ fn readiness_counts_the_spares_that_would_be_left() {
 }
 
 #[test]
-fn numbers_only_grow() {
+fn detects_the_reuse_of_a_removed_nodes_number() {
     finds(
         OfRegistry::NumberReused,
         "numbers",
@@ -839,25 +839,25 @@ fn numbers_only_grow() {
 }
 
 #[test]
-fn nobody_gets_a_seat_unapproved() {
+fn detects_a_seat_given_to_an_unapproved_node() {
     let setup = fleets::one_stopped;
     finds(OfRegistry::StrangerSeated, "strangers", 20, setup);
 }
 
 #[test]
-fn nothing_of_others_is_removed() {
+fn detects_a_registry_removing_a_node_that_it_did_not_create() {
     finds(OfRegistry::GivenRemoved, "origin", 20, fleets::one_stopped);
 }
 
 #[test]
-fn only_who_has_the_lease_acts() {
+fn detects_a_registry_acting_without_the_lease() {
     finds(OfRegistry::LeaseIgnored, "lease", 60, fleets::clustered);
 }
 
 // Replicas.
 
 #[test]
-fn a_deposed_replica_writes_nothing() {
+fn detects_a_deposed_replica_writing_to_the_shared_store() {
     let (off, seeds) = (OfRegistry::DeposedLeaderWrites, failovers::ALL_STEPS / 3);
     // These are the runs with a pause.
     finds(off, "records", seeds, |seed| {
@@ -866,7 +866,7 @@ fn a_deposed_replica_writes_nothing() {
 }
 
 #[test]
-fn a_restored_etcd_vouches_for_nothing() {
+fn detects_a_replica_trusting_an_etcd_restored_from_a_snapshot() {
     for (off, witnesses) in [
         (OfRegistry::RollbackIgnored, Witnesses::Current),
         (OfRegistry::MissedWritesTrusted, Witnesses::Lagging),
@@ -883,7 +883,7 @@ fn a_restored_etcd_vouches_for_nothing() {
 }
 
 #[test]
-fn destructive_intents_are_irrevocable() {
+fn detects_a_node_removal_or_erasure_that_is_revoked_not_stored_or_hits_a_seated_node() {
     let setup = failovers::late_removal;
     finds(OfRegistry::RemovalRevoked, "doomed", 3, setup);
     let setup = failovers::stopped_in_the_draft;
@@ -893,7 +893,7 @@ fn destructive_intents_are_irrevocable() {
 }
 
 #[test]
-fn late_starts_and_stops_do_not_last() {
+fn detects_a_deposed_replicas_late_node_start_or_stop_not_being_undone() {
     let setup = failovers::late_stop;
     finds(OfRegistry::LateStopObeyed, "replacements", 3, setup);
     let setup = failovers::late_restart;
@@ -905,13 +905,13 @@ fn late_starts_and_stops_do_not_last() {
 // Upgrades.
 
 #[test]
-fn an_upgrade_leaves_a_quorum() {
+fn detects_an_upgrade_restart_that_breaks_the_quorum() {
     let setup = fleets::upgraded_while_one_is_frozen;
     finds(OfRegistry::UpgradeBelowQuorum, "upgrade", 20, setup);
 }
 
 #[test]
-fn an_upgrade_is_the_only_disruption() {
+fn detects_an_upgrade_overlapping_a_validator_set_change() {
     let setup = fleets::upgraded_while_scaled;
     finds(OfRegistry::UpgradeBesideChange, "calm", 20, setup);
 }
@@ -919,38 +919,38 @@ fn an_upgrade_is_the_only_disruption() {
 // Validators that are alive.
 
 #[test]
-fn one_report_is_no_proof() {
+fn detects_a_validator_replaced_on_a_single_report_of_missing_votes() {
     let setup = lost_votes::censoring_leader;
     finds(OfRegistry::OneReportCounts, "replaced", 8, setup);
 }
 
 #[test]
-fn an_overtaken_validator_votes() {
+fn detects_a_slow_validator_not_voting_for_blocks_decided_before_it_executed_them() {
     finds(Mutant::OvertakenSilent, "replaced", 4, |seed| {
         but(&["replacements"], lost_votes::overtaken(seed))
     });
 }
 
 #[test]
-fn evidence_is_checked() {
+fn detects_a_registry_accepting_unverified_evidence_of_equivocation() {
     let setup = lost_votes::censoring_leader;
     finds(OfRegistry::EvidenceUnchecked, "replaced", 8, setup);
 }
 
 #[test]
-fn a_successor_with_the_same_symptom_ends_the_series() {
+fn detects_repeated_replacements_when_each_successor_also_loses_its_votes() {
     let setup = lost_votes::lost_in_a_zone;
     finds(OfRegistry::SeriesContinued, "series", 3, setup);
 }
 
 #[test]
-fn one_living_validator_in_ten_minutes() {
+fn detects_live_validators_replaced_without_a_rate_limit() {
     let setup = lost_votes::one_after_the_other;
     finds(OfRegistry::SwapsUnlimited, "pace", 8, setup);
 }
 
 #[test]
-fn those_that_are_gone_come_first() {
+fn detects_a_validator_with_lost_votes_replaced_before_one_that_is_down() {
     let setup = lost_votes::lost_and_gone;
     finds(OfRegistry::SilentBeforeGone, "order", 8, setup);
 }
@@ -958,38 +958,38 @@ fn those_that_are_gone_come_first() {
 // Data of removed nodes.
 
 #[test]
-fn enough_nodes_hold_the_history() {
+fn detects_node_data_erased_while_too_few_others_hold_its_blocks() {
     let setup = lost_votes::one_copy_left;
     finds(OfRegistry::HistoryErased, "history", 8, setup);
 }
 
 #[test]
-fn who_lacks_the_older_blocks_holds_no_history() {
+fn detects_a_node_without_the_old_blocks_being_counted_as_a_copy_of_them() {
     let setup = lost_votes::replaced_before_the_backfill;
     finds(OfRegistry::LastCopyErased, "history", 8, setup);
 }
 
 #[test]
-fn the_last_copy_never_makes_room() {
+fn detects_the_last_copy_of_old_blocks_erased_to_make_room_for_a_new_node() {
     let setup = |seed| lost_votes::all_replaced_before_the_backfill(seed, true);
     finds(OfRegistry::LastCopyYields, "history", 8, setup);
 }
 
 #[test]
-fn missing_history_fails_the_check() {
+fn detects_a_health_check_passing_while_no_running_node_holds_the_old_blocks() {
     let setup = |seed| lost_votes::all_replaced_before_the_backfill(seed, false);
     finds(OfRegistry::HistoryUnwatched, "green", 8, setup);
 }
 
 #[test]
-fn the_floor_outlives_the_full_node_and_the_registry() {
+fn detects_a_registry_forgetting_which_old_blocks_the_chain_must_retain() {
     for mutant in [OfRegistry::FloorOfTheLiving, OfRegistry::FloorNotStored] {
         finds(mutant, "green", 32, floors::full_node_down);
     }
 }
 
 #[test]
-fn permits_to_prune_rest_on_complete_full_copies() {
+fn detects_pruning_permitted_before_the_full_copies_are_confirmed_and_complete() {
     finds(
         OfRegistry::PromiseNotAwaited,
         "permits",
@@ -1011,7 +1011,7 @@ fn permits_to_prune_rest_on_complete_full_copies() {
 }
 
 #[test]
-fn a_late_permit_to_prune_does_no_harm() {
+fn detects_a_node_pruning_on_a_stale_permit() {
     finds(
         Mutant::FullCopyPrunes,
         "promise",
@@ -1027,7 +1027,7 @@ fn a_late_permit_to_prune_does_no_harm() {
 }
 
 #[test]
-fn nothing_is_destroyed_while_a_recovery_is_open() {
+fn detects_node_data_erased_during_a_recovery() {
     let setup = lost_votes::lost_quorum_and_kept_data;
     finds(OfRegistry::KeptInVain, "kept", 20, setup);
 }
@@ -1035,7 +1035,7 @@ fn nothing_is_destroyed_while_a_recovery_is_open() {
 // Outages.
 
 #[test]
-fn a_start_revives_stopped_validators() {
+fn detects_a_registry_start_that_leaves_the_validators_of_a_halted_chain_stopped() {
     finds(
         OfRegistry::StartKeepsStopped,
         "progress",
@@ -1045,7 +1045,7 @@ fn a_start_revives_stopped_validators() {
 }
 
 #[test]
-fn a_restarted_registry_recovers() {
+fn detects_a_restarted_registry_failing_to_recover_although_it_holds_the_local_lease() {
     finds(
         OfRegistry::LocalLeaseIgnored,
         "progress",
@@ -1055,7 +1055,7 @@ fn a_restarted_registry_recovers() {
 }
 
 #[test]
-fn a_restored_registry_starts_newer_disks() {
+fn detects_a_restored_registry_not_starting_nodes_created_after_its_backup() {
     finds(
         OfRegistry::DisksNotAdopted,
         "progress",
@@ -1065,7 +1065,7 @@ fn a_restored_registry_starts_newer_disks() {
 }
 
 #[test]
-fn a_restored_registry_waits_for_a_take_over() {
+fn detects_a_restored_registry_acting_before_a_takeover() {
     finds(
         OfRegistry::RestoredActs,
         "restored",
@@ -1075,19 +1075,19 @@ fn a_restored_registry_waits_for_a_take_over() {
 }
 
 #[test]
-fn node_data_prevents_a_second_genesis() {
+fn detects_a_second_genesis_created_despite_existing_node_data() {
     finds(OfRegistry::OrphansIgnored, "one_genesis", 3, |seed| {
         but(&["replacements"], outages::store_lost(seed))
     });
 }
 
 #[test]
-fn nothing_is_added_that_cannot_start() {
+fn detects_nodes_added_while_the_runtime_cannot_start_any() {
     finds(OfRegistry::RefusalIgnored, "refusals", 3, outages::refused);
 }
 
 #[test]
-fn vanished_data_makes_no_survivor() {
+fn detects_a_node_without_its_data_directory_being_counted_as_a_survivor() {
     finds(
         Mutant::LostDataSeals,
         "vanished",
@@ -1097,7 +1097,7 @@ fn vanished_data_makes_no_survivor() {
 }
 
 #[test]
-fn the_strict_check_counts_seats() {
+fn detects_a_strict_health_check_counting_healthy_nodes_instead_of_seats() {
     finds(
         OfRegistry::SeatsNotCounted,
         "green",

@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn a_leader_with_the_authoritys_key_takes_no_seat() {
+fn a_leader_with_a_stolen_authority_key_cannot_unseat_a_validator() {
     holds(12, thefts::proposed);
 }
 
@@ -17,23 +17,23 @@ fn a_validator_that_returns_too_late_votes_for_its_own_replacement() {
 }
 
 #[test]
-fn a_replaced_authority_fills_no_seat() {
+fn a_replaced_authority_key_cannot_fill_a_vacant_seat() {
     holds(5, thefts::replaced);
 }
 
 #[test]
-fn a_disputed_record_costs_few_rounds() {
+fn an_epoch_record_that_validators_reject_wastes_few_rounds() {
     holds(3, schedules::disputed_fork);
 }
 
 #[test]
-fn an_old_store_catches_up_although_a_validator_lies() {
+fn a_registry_learns_a_missing_epoch_although_one_validator_misreports_it() {
     let (runs, tally) = run_all(20, thefts::misreported);
     assert_eq!(tally.get("epoch learned"), Some(&runs), "{tally:?}");
 }
 
 #[test]
-fn waiting_changes_a_gas_limit_and_only_approval_a_reward() {
+fn a_gas_limit_changes_after_the_delay_but_a_reward_needs_offline_key_approval() {
     for (reward, holders, changes) in [
         (false, 0, true),
         (true, 2, true),
@@ -54,7 +54,7 @@ fn waiting_changes_a_gas_limit_and_only_approval_a_reward() {
 }
 
 #[test]
-fn the_short_form_counts_once_it_is_adopted_and_only_for_what_was_signed() {
+fn a_short_form_signature_is_valid_only_after_adoption_and_for_the_unaltered_record() {
     use crate::sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     for (records, changes) in [
         (&[GasLimit][..], false),

@@ -9,7 +9,7 @@ use crate::{
 const HISTORIES: u64 = 80;
 
 #[test]
-fn nodes_prune_only_what_full_copies_hold_whatever_fails() {
+fn under_random_faults_nodes_prune_only_blocks_that_full_copies_hold() {
     let (runs, tally) = run_all(HISTORIES, budgets::random_budgets);
     println!("{tally:#?}");
     let wanted = [
@@ -26,7 +26,7 @@ fn nodes_prune_only_what_full_copies_hold_whatever_fails() {
 }
 
 #[test]
-fn a_full_copy_that_goes_gets_one_successor() {
+fn a_deleted_stopped_or_frozen_full_copy_gets_exactly_one_successor() {
     for setup in [
         budgets::full_copy_deleted,
         budgets::full_copy_stopped,

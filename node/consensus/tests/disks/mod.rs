@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[test]
-fn lost_block_log_tails_are_regained() {
+fn a_truncated_block_log_is_restored_from_the_consensus_log_or_from_peers() {
     let seeds = seeds(SEEDS);
     let (mut stored, mut fetched) = (0, 0);
     for seed in &seeds {
@@ -26,7 +26,7 @@ fn lost_block_log_tails_are_regained() {
 }
 
 #[test]
-fn an_unfit_peer_does_not_vouch_for_a_rolled_back_volume() {
+fn a_rolled_back_volume_is_detected_although_an_answering_peer_has_lost_its_log() {
     for seed in 0..10 {
         let unfit = outcome(unfit_witness(seed)).unfit;
         assert!(unfit.contains(&0), "seed {seed}: {unfit:?}");
@@ -52,7 +52,7 @@ fn reaches(count: u64, setup: fn(u64) -> Setup, expected: &[&str]) {
 }
 
 #[test]
-fn damaged_disks_heal_or_halt() {
+fn after_random_disk_damage_the_chain_heals_or_halts_but_never_forks() {
     reaches(
         SEEDS,
         damaged_disks,
@@ -67,7 +67,7 @@ fn damaged_disks_heal_or_halt() {
 }
 
 #[test]
-fn old_copies_lose_no_final_block() {
+fn reverting_validators_to_disk_snapshots_loses_no_finalised_block() {
     reaches(
         100,
         old_copies,
@@ -76,12 +76,12 @@ fn old_copies_lose_no_final_block() {
 }
 
 #[test]
-fn blocks_continue_once_the_clocks_are_right_again() {
+fn blocks_resume_after_clock_jumps_are_corrected() {
     reaches(100, clock_jumps, &[]);
 }
 
 #[test]
-fn old_copies_sign_nothing_in_any_epoch_of_a_history() {
+fn validators_reverted_to_snapshots_sign_nothing_in_any_past_epoch() {
     reaches(
         100,
         histories::reverted,
@@ -96,7 +96,7 @@ fn old_copies_sign_nothing_in_any_epoch_of_a_history() {
 }
 
 #[test]
-fn lost_tails_are_regained_across_a_history() {
+fn a_block_log_truncated_across_several_epochs_is_restored() {
     reaches(
         60,
         histories::truncated,
@@ -115,6 +115,6 @@ fn a_validator_that_lags_signs_nothing_until_it_has_synced() {
 }
 
 #[test]
-fn validators_do_not_sign_their_last_block_again() {
+fn validators_rolled_back_by_one_block_do_not_sign_that_height_again() {
     reaches(10, histories::one_block_back, &[]);
 }

@@ -52,17 +52,17 @@ fn speeds(n: usize, byzantine: usize, default: u64) {
 }
 
 #[test]
-fn four_validators_of_different_speed() {
+fn four_validators_of_different_speeds_tolerate_random_faults() {
     speeds(4, 0, SEEDS);
 }
 
 #[test]
-fn four_validators_of_different_speed_one_liar() {
+fn four_validators_of_different_speeds_tolerate_random_faults_with_one_byzantine() {
     speeds(4, 1, SEEDS);
 }
 
 #[test]
-fn seven_validators_of_different_speed_two_liars() {
+fn seven_validators_of_different_speeds_tolerate_random_faults_with_two_byzantine() {
     speeds(7, 2, SEEDS);
 }
 
@@ -76,7 +76,7 @@ fn backlog(seed: u64) -> Setup {
 }
 
 #[test]
-fn a_leader_that_dies_or_is_cut_off_does_not_shrink_blocks() {
+fn a_crashed_or_partitioned_leader_does_not_cause_smaller_blocks() {
     for seed in seeds(4) {
         for fault in [Fault::Crash(0), Fault::CutOneWay(0)] {
             let mut setup = backlog(seed);
@@ -104,7 +104,7 @@ fn blocks_shrink_until_slow_validators_keep_up() {
 
 /// Two of four are away for three hours, in which the others go through round after round.
 #[test]
-fn a_chain_that_was_halted_for_hours_goes_on_within_seconds() {
+fn a_chain_halted_for_hours_resumes_within_seconds_once_a_quorum_is_back() {
     for seed in 0..2 {
         let mut plan = Plan::quiet(4);
         plan.heal_at = 3 * 3_600 * SECOND;
@@ -130,12 +130,12 @@ fn a_chain_that_was_halted_for_hours_goes_on_within_seconds() {
 /// Quorums are lost and recovered by registries while members, including those that seal and those that stage a
 /// block, execute at different speeds.
 #[test]
-fn recoveries_with_executors_of_different_speed() {
+fn lost_quorums_recover_when_validators_execute_at_different_speeds() {
     run_all(SEEDS, |seed| with_speeds(random_loss(seed)));
 }
 
 #[test]
-fn a_heavy_block_is_decided_or_its_height_is_decided_without_it() {
+fn a_heavy_block_is_either_decided_or_dropped_without_stalling_the_chain() {
     let beside = |old: &[usize], are_decided| Heavy {
         old: old.iter().copied().collect(),
         ..Heavy::new(2_000, are_decided)
@@ -173,7 +173,7 @@ fn with_heavy(mut setup: Setup) -> Setup {
 }
 
 #[test]
-fn heavy_blocks_beside_faults_and_a_liar() {
+fn invariants_hold_with_heavy_blocks_random_faults_and_a_byzantine_validator() {
     for seed in seeds(SEEDS) {
         run_or_panic(with_heavy(with_speeds(random_setup(seed, 4, 1))));
     }

@@ -38,7 +38,7 @@ fn failover(faults: &[Fault]) -> Micros {
 }
 
 #[test]
-fn closed_connections_spare_most_of_the_propose_timeout() {
+fn failover_is_faster_when_the_crashed_leaders_connections_close() {
     let silent = failover(&[Fault::Crash(LEADER)]);
     let closed = failover(&[Fault::Crash(LEADER), Fault::Disconnect(LEADER)]);
     assert!(
@@ -49,7 +49,7 @@ fn closed_connections_spare_most_of_the_propose_timeout() {
 
 /// Its blocks take longer than the grace period, so a suspicion that lasted would fail each of its rounds.
 #[test]
-fn a_false_suspicion_ends_with_the_next_vote() {
+fn a_live_leader_whose_connections_were_reset_loses_at_most_one_round() {
     for seed in 0..5 {
         let mut setup = busy(seed);
         setup.plan.heal_at = 5_000_000;
@@ -63,7 +63,7 @@ fn a_false_suspicion_ends_with_the_next_vote() {
 }
 
 #[test]
-fn suspicions_at_random_break_nothing() {
+fn invariants_hold_under_random_connection_resets() {
     holds(100, |seed| {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut setup = random_setup(seed, 4, usize::from(seed % 2 == 1));

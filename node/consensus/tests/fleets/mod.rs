@@ -26,7 +26,7 @@ const MUST_HAPPEN: [&str; 11] = [
 const CLUSTERS: u64 = 100;
 
 #[test]
-fn a_registry_brings_about_what_is_wanted() {
+fn the_registry_reaches_the_desired_state_under_random_faults() {
     let (runs, tally) = run_all(SEEDS, fleets::random_fleet);
     println!("{tally:#?}");
     let missing: Vec<&str> = MUST_HAPPEN
@@ -41,7 +41,7 @@ fn a_registry_brings_about_what_is_wanted() {
 
 /// A registry acts only with the lease of its cluster, and does no harm with what it signed just before it lost it.
 #[test]
-fn of_two_registries_in_a_cluster_one_acts() {
+fn of_two_registries_in_a_cluster_only_the_lease_holder_acts() {
     let (runs, tally) = run_all(CLUSTERS, fleets::clustered);
     println!("{tally:#?}");
     let happened = |what: &&str| tally.contains_key(*what);
@@ -60,7 +60,7 @@ fn of_two_registries_in_a_cluster_one_acts() {
 /// A thief of the authority's key signs changes all the time: no validator that runs loses its seat, and the one that
 /// stopped is replaced all the same.
 #[test]
-fn a_thief_takes_no_seat_and_healing_goes_on() {
+fn a_stolen_authority_key_neither_unseats_live_validators_nor_blocks_replacements() {
     let seeds = seeds(8);
     let traced = seeds.len() == 1;
     for seed in seeds {
@@ -78,7 +78,7 @@ fn a_thief_takes_no_seat_and_healing_goes_on() {
 }
 
 #[test]
-fn two_failures_on_an_idle_chain_are_given_two_replacements() {
+fn two_successive_failures_on_an_idle_chain_cause_two_replacements_and_no_recovery() {
     for seed in 0..8 {
         match run(fleets::stopped_on_an_idle_chain(seed)) {
             Ok(outcome) => {
@@ -93,7 +93,7 @@ fn two_failures_on_an_idle_chain_are_given_two_replacements() {
 /// A zone that fails as a whole: each of its validators is replaced once, elsewhere. Where it held more of them than may
 /// fail, the quorum is recovered.
 #[test]
-fn a_lost_zone_is_replaced_elsewhere() {
+fn the_validators_of_a_lost_zone_are_replaced_in_other_zones() {
     let tally_of = |setup: Setup| {
         let seed = setup.seed;
         match run(setup) {
@@ -119,7 +119,7 @@ fn a_lost_zone_is_replaced_elsewhere() {
 }
 
 #[test]
-fn a_zone_under_maintenance_goes_without_a_halt_or_a_replacement() {
+fn a_zone_shut_down_for_maintenance_causes_no_halt_and_no_needless_replacement() {
     for seed in 0..6 {
         let tally = crate::outcome(fleets::maintained_zone(seed)).tally;
         assert_eq!(tally.get("node added"), Some(&1), "seed {seed}: {tally:?}");
@@ -127,7 +127,7 @@ fn a_zone_under_maintenance_goes_without_a_halt_or_a_replacement() {
 }
 
 #[test]
-fn a_recovery_takes_the_seat_of_a_zone_under_maintenance() {
+fn a_quorum_lost_during_zone_maintenance_is_recovered() {
     for seed in 0..2 {
         let tally = crate::outcome(fleets::quorum_lost_during_maintenance(seed)).tally;
         assert!(
@@ -138,7 +138,7 @@ fn a_recovery_takes_the_seat_of_a_zone_under_maintenance() {
 }
 
 #[test]
-fn one_failure_is_given_one_replacement() {
+fn one_failed_validator_gets_exactly_one_replacement() {
     for seed in 0..8 {
         match run(fleets::one_stopped(seed)) {
             Ok(outcome) => assert_eq!(outcome.tally.get("node added"), Some(&1), "seed {seed}"),
@@ -153,7 +153,7 @@ fn one_failure_is_given_one_replacement() {
 /// Never below a quorum, never beside another change, and in the end all nodes run one release: see `check_restart`,
 /// `check_calm` and `is_fleet_whole` in `sim/world/fleet.rs`.
 #[test]
-fn nodes_are_upgraded_whatever_fails_meanwhile() {
+fn a_rolling_upgrade_keeps_the_quorum_and_ends_on_one_release_under_random_faults() {
     let seeds = SEEDS / 4;
     let (runs, tally) = run_all(seeds, fleets::random_upgrade);
     println!("{tally:#?}");
@@ -175,7 +175,7 @@ fn nodes_are_upgraded_whatever_fails_meanwhile() {
 
 /// Zones, an upgrade and observers at once: each keeps to what it does alone.
 #[test]
-fn an_upgrade_goes_on_in_zones_while_the_load_changes() {
+fn an_upgrade_across_zones_proceeds_while_observers_scale_with_the_load() {
     let seeds = SEEDS / 4;
     let (runs, tally) = run_all(seeds, fleets::random_operations);
     println!("{tally:#?}");
@@ -190,7 +190,7 @@ fn an_upgrade_goes_on_in_zones_while_the_load_changes() {
 /// As many observers as the load takes, and none of them gets a seat: see `has_observers` in `sim/world/reads.rs` and
 /// `check_strangers` in `sim/world/registries.rs`.
 #[test]
-fn observers_follow_the_load_whatever_fails_meanwhile() {
+fn observers_scale_with_the_read_load_under_random_faults() {
     let seeds = SEEDS / 4;
     let (runs, tally) = run_all(seeds, fleets::random_reads);
     println!("{tally:#?}");
@@ -213,7 +213,7 @@ fn observers_follow_the_load_whatever_fails_meanwhile() {
 
 /// See `check_spares` and `has_spares` in `sim/world/spares.rs`.
 #[test]
-fn spares_are_kept_whatever_fails_meanwhile() {
+fn the_number_of_spares_is_maintained_under_random_faults() {
     let seeds = SEEDS / 6;
     let (runs, tally) = run_all(seeds, fleets::random_spares);
     println!("{tally:#?}");
@@ -230,7 +230,7 @@ fn spares_are_kept_whatever_fails_meanwhile() {
 
 /// No node is added for a seat, neither for a replacement nor for a recovery. Seats that changed their zone move back.
 #[test]
-fn spares_fill_the_seats_and_are_replenished() {
+fn spares_replace_stopped_validators_and_are_replenished() {
     for spares in [1, 2] {
         let (runs, tally) = run_all(4, |seed| fleets::stopped_beside_spares(seed, spares));
         let count = |what| tally.get(what).copied().unwrap_or_default();
@@ -242,7 +242,7 @@ fn spares_fill_the_seats_and_are_replenished() {
 }
 
 #[test]
-fn after_outages_a_start_revives_the_chain() {
+fn starting_the_registry_revives_the_chain_after_random_outages() {
     let (runs, tally) = run_all(SEEDS, outages::random_outages);
     println!("{tally:#?}");
     let wanted = [
@@ -259,7 +259,7 @@ fn after_outages_a_start_revives_the_chain() {
 }
 
 #[test]
-fn the_outages_that_find_mutants_break_nothing_by_themselves() {
+fn the_outages_of_the_mutation_tests_pass_with_all_rules_enabled() {
     for setup in [
         outages::three_stopped,
         outages::two_lost_in_a_reboot,
@@ -275,7 +275,7 @@ fn the_outages_that_find_mutants_break_nothing_by_themselves() {
 }
 
 #[test]
-fn every_halt_is_reported_and_ends_by_its_own_advice() {
+fn every_halt_is_reported_with_advice_that_ends_it_when_followed() {
     let seeds = SEEDS / 2;
     let (runs, tally) = run_all(seeds, crate::sim::liveness::lasting_faults);
     println!("{tally:#?}");

@@ -6,13 +6,13 @@ use crate::{quorum_loss::run_all, sim::floors};
 const HISTORIES: u64 = 40;
 
 #[test]
-fn the_loss_of_the_only_full_node_fails_the_check() {
+fn losing_the_only_node_with_all_blocks_fails_the_health_check() {
     let (_, tally) = run_all(8, floors::full_node_down);
     assert!(tally.contains_key("history missed"), "{tally:#?}");
 }
 
 #[test]
-fn the_floor_holds_whatever_else_fails() {
+fn under_random_faults_the_health_check_never_passes_while_old_blocks_are_missing() {
     let (runs, tally) = run_all(HISTORIES, floors::random_floors);
     println!("{tally:#?}");
     let wanted = ["history missed", "node removed", "state copied"];

@@ -60,7 +60,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn golden_messages() {
+fn messages_match_their_golden_bytes() {
     let signers = || vec![(PublicKey([0xaa; 32]), Signature([0xcc; 64]))];
     let table = [
         (
@@ -124,7 +124,7 @@ fn golden_messages() {
 }
 
 #[test]
-fn golden_records() {
+fn log_records_match_their_golden_bytes() {
     let verdict = BlockVerdict {
         round: Round(2),
         valid_round: None,
@@ -168,7 +168,7 @@ fn golden_records() {
 }
 
 #[test]
-fn what_is_out_of_bounds_is_refused() {
+fn decoding_rejects_out_of_bounds_malformed_and_unknown_version_input() {
     let block = |length: usize| Payload::Proposal {
         proposal: proposal(2, None),
         block: vec![7; length].into(),
@@ -275,7 +275,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn votes_survive_wire_and_disk(vote in any_vote(), copy: u64) {
+    fn votes_round_trip_through_the_wire_and_log_formats(vote in any_vote(), copy: u64) {
         let message = Message { copy, payload: Payload::Vote(vote) };
         prop_assert_eq!(Message::decode(&message.encode(), LIMIT), Ok(message));
         let record = LogRecord {
@@ -287,7 +287,7 @@ proptest! {
     }
 
     #[test]
-    fn proposals_survive_wire_and_disk(
+    fn proposals_round_trip_through_the_wire_and_log_formats(
         round in 1..=MAX_ROUND, valid in option::of(0u32..1), block in vec(any::<u8>(), 0..LIMIT),
     ) {
         let payload = Payload::Proposal {
@@ -302,7 +302,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_and_never_panics(bytes in vec(any::<u8>(), 0..400)) {
+    fn random_bytes_are_rejected_or_round_trip_without_a_panic(bytes in vec(any::<u8>(), 0..400)) {
         if let Ok(message) = Message::decode(&bytes, LIMIT) {
             prop_assert_eq!(message.encode(), bytes.clone());
         }
@@ -313,7 +313,7 @@ proptest! {
 }
 
 #[test]
-fn a_heartbeat_has_these_bytes_and_earlier_releases_ignore_it() {
+fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
     let mut signed = SignedHeartbeat {
         heartbeat: PeerHeartbeat {
             epoch: Epoch(3),
@@ -341,7 +341,7 @@ fn a_heartbeat_has_these_bytes_and_earlier_releases_ignore_it() {
 }
 
 #[test]
-fn a_stored_loss_keeps_its_bytes() {
+fn stored_amnesia_state_decodes_from_its_golden_bytes() {
     for (tag, sign) in (0..).zip([LossSign::ShortLog, LossSign::Hole, LossSign::Vote]) {
         let stored = [
             &b"\x01\x03\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"[..],

@@ -48,17 +48,17 @@ fn count(outcome: &Outcome, what: &str) -> usize {
 }
 
 #[test]
-fn slow_bodies_cost_their_round_and_are_shown() {
+fn a_proposer_of_blocks_too_slow_to_execute_is_reported_and_the_chain_continues() {
     four_go_on(ActorKind::SlowBodies, Some("not_in_time"), |_| {});
 }
 
 #[test]
-fn of_many_bodies_in_a_round_one_is_executed() {
+fn an_equivocating_proposer_is_reported_and_only_one_block_per_round_is_executed() {
     four_go_on(ActorKind::ManyBodies, Some("equivocates"), |_| {});
 }
 
 #[test]
-fn swapped_bodies_are_rejected_and_blamed_on_no_honest_proposer() {
+fn swapped_block_bodies_are_rejected_without_blaming_an_honest_proposer() {
     four_go_on(ActorKind::SwappedBodies, Some("withheld"), |outcome| {
         assert!(count(outcome, "rejected: block is not the proposed one") > 0);
     });
@@ -66,7 +66,7 @@ fn swapped_bodies_are_rejected_and_blamed_on_no_honest_proposer() {
 
 /// Some of the honest receive the block: then its round costs nothing, or those without it cannot tell.
 #[test]
-fn withheld_bodies_cost_their_round_and_are_shown() {
+fn a_proposer_that_withholds_block_bodies_is_reported_and_the_chain_continues() {
     let mut shown = 0;
     for seed in 0..SEEDS {
         let outcome = match run(one_liar(seed, ActorKind::WithholdingBodies)) {
@@ -83,6 +83,6 @@ fn withheld_bodies_cost_their_round_and_are_shown() {
 }
 
 #[test]
-fn wrong_headers_are_found_invalid() {
+fn a_proposer_of_invalid_headers_is_reported_and_the_chain_continues() {
     four_go_on(ActorKind::WrongHeaders, Some("invalid"), |_| {});
 }

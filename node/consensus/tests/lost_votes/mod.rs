@@ -46,7 +46,7 @@ fn a_validator_that_executes_slowly_keeps_its_seat() {
 }
 
 #[test]
-fn one_whose_votes_are_lost_is_replaced_once_and_within_45_s() {
+fn a_validator_whose_votes_are_lost_is_replaced_once_within_45_s() {
     happens(
         SEEDS,
         lost_for_good,
@@ -55,7 +55,7 @@ fn one_whose_votes_are_lost_is_replaced_once_and_within_45_s() {
 }
 
 #[test]
-fn with_the_cause_outside_of_the_nodes_the_series_stops_with_an_alert() {
+fn replacements_stop_with_a_warning_when_the_successor_also_loses_its_votes() {
     happens(
         2,
         lost_in_a_zone,
@@ -64,23 +64,23 @@ fn with_the_cause_outside_of_the_nodes_the_series_stops_with_an_alert() {
 }
 
 #[test]
-fn living_validators_are_not_replaced_one_by_one() {
+fn replacements_of_live_validators_with_lost_votes_are_rate_limited() {
     happens(SEEDS, one_after_the_other, &[("mute replaced", 1)]);
 }
 
 #[test]
-fn one_that_is_gone_is_replaced_first() {
+fn a_stopped_validator_is_replaced_before_one_whose_votes_are_lost() {
     let expected = [("gone replaced", 1), ("mute replaced", 1)];
     happens(SEEDS, lost_and_gone, &expected);
 }
 
 #[test]
-fn links_that_are_cut_one_way_cost_nobody_a_seat() {
+fn one_way_link_failures_cause_no_replacement() {
     happens(2 * SEEDS, one_way, &[("node added", 0)]);
 }
 
 #[test]
-fn a_leader_that_censors_and_accuses_an_honest_validator_costs_it_nothing() {
+fn an_honest_validator_censored_and_accused_by_the_leader_keeps_its_seat() {
     let expected = [("node added", 0), ("liar replaced", 0)];
     happens(SEEDS, censoring_leader, &expected);
 }
@@ -98,7 +98,7 @@ fn data_of_removed_nodes_stays_while_it_may_be_needed() {
 }
 
 #[test]
-fn old_blocks_return_from_the_data_of_replaced_nodes() {
+fn old_blocks_are_restored_from_the_data_of_replaced_nodes() {
     for is_crowded in [false, true] {
         let setup = |seed| all_replaced_before_the_backfill(seed, is_crowded);
         happens(SEEDS / 2, setup, &[("older blocks restored", 1)]);

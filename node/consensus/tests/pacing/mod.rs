@@ -31,7 +31,7 @@ fn light_load(seconds: u64) -> Setup {
 }
 
 #[test]
-fn a_short_burst_waits_for_no_pause() {
+fn a_short_burst_of_transactions_is_finalised_without_the_batching_delay() {
     let mut outcome = outcome(light_load(10));
     let finality = &mut outcome.meter.finality;
     finality.sort_unstable();
@@ -40,7 +40,7 @@ fn a_short_burst_waits_for_no_pause() {
 }
 
 #[test]
-fn changing_leaders_share_one_credit() {
+fn rotating_leaders_share_one_allowance_of_unbatched_blocks() {
     let outcome = outcome(light_load(60));
     // The credit and four a second, and the few with which a run ends. A block for each transaction would be 600.
     let blocks = outcome.blocks;
@@ -49,7 +49,7 @@ fn changing_leaders_share_one_credit() {
 }
 
 #[test]
-fn clients_that_await_their_receipts_rarely_wait_for_a_pause() {
+fn clients_that_await_each_receipt_rarely_incur_the_batching_delay() {
     for (clients, think_time) in [(1, 5_000), (4, 5_000), (16, 5_000), (1, 100_000)] {
         let mut setup = light_load(20);
         setup.turns.term = 1_000;
@@ -70,7 +70,7 @@ fn clients_that_await_their_receipts_rarely_wait_for_a_pause() {
 }
 
 #[test]
-fn a_steady_stream_is_batched_under_one_leader() {
+fn a_steady_stream_of_transactions_is_batched_under_one_leader() {
     for every in [100_000, 20_000] {
         let mut setup = light_load(60);
         setup.turns.term = 1_000;
@@ -81,7 +81,7 @@ fn a_steady_stream_is_batched_under_one_leader() {
 }
 
 #[test]
-fn random_faults_hold_with_a_batch_timeout() {
+fn invariants_hold_under_random_faults_with_a_batch_timeout() {
     holds(20, |seed| {
         let mut setup = paced(random_setup(seed, 4, 1));
         setup.plan.pacing.waiting_clients = [0, 0, 1, 6][seed as usize % 4];

@@ -138,7 +138,7 @@ fn lost_quorums_recover_without_a_fork() {
 }
 
 #[test]
-fn a_registry_that_is_cut_off_seals_nothing() {
+fn a_partitioned_registry_cannot_make_a_healthy_chain_seal() {
     let (_, tally) = run_all(SEEDS, cut_off_registry);
     println!("{tally:?}");
     assert!(!tally.contains_key("seal"), "{tally:?}");
@@ -146,7 +146,7 @@ fn a_registry_that_is_cut_off_seals_nothing() {
 
 /// A start that no quorum has met recovers where the lease shows that its store is the newest, and only there.
 #[test]
-fn under_a_lease_the_newest_store_recovers() {
+fn a_registry_with_the_lease_recovers_the_chain_only_from_the_newest_store() {
     for setup in [lost_with_the_registry, older_store_under_the_lease] {
         let (runs, tally) = run_all(LEASED, setup);
         println!("{tally:?}");
@@ -156,7 +156,7 @@ fn under_a_lease_the_newest_store_recovers() {
 
 /// A quorum comes back when members may have sealed: the recovery is given up, and a new number lets all vote again.
 #[test]
-fn those_who_sealed_in_vain_vote_again() {
+fn sealed_validators_vote_again_after_a_recovery_is_abandoned() {
     let healed = (0..20).filter(|seed| match run(back_before_the_seal(*seed)) {
         Ok(outcome) => outcome.tally.contains_key("given up and healed"),
         Err((violation, _)) => panic!("seed {seed}: {violation:?}"),
@@ -167,7 +167,7 @@ fn those_who_sealed_in_vain_vote_again() {
 }
 
 #[test]
-fn a_history_has_one_trace() {
+fn the_same_seed_gives_the_same_trace_of_a_quorum_loss() {
     for seed in 0..6 {
         let setup = || Setup {
             traced: true,
@@ -191,7 +191,7 @@ const REFUSED: [&str; 4] = [
 ];
 
 #[test]
-fn records_that_no_registry_signs_are_refused_in_a_recovery() {
+fn invalid_records_signed_with_the_authority_key_are_refused_in_a_recovery() {
     let (runs, tally) = run_all(CONFUSED, |seed| Setup {
         confused: true,
         ..random_loss(seed)
@@ -217,7 +217,7 @@ const STOLEN: [&str; 5] = [
 ];
 
 #[test]
-fn a_thief_of_the_authoritys_key_ends_no_recovery() {
+fn a_stolen_authority_key_cannot_prevent_a_recovery() {
     let (runs, tally) = run_all(THEFTS, thefts::sabotaged);
     println!("{tally:?}");
     let missing = STOLEN.into_iter().filter(|what| !tally.contains_key(*what));
@@ -227,7 +227,7 @@ fn a_thief_of_the_authoritys_key_ends_no_recovery() {
 }
 
 #[test]
-fn with_offline_keys_validators_refuse_a_stop_and_an_unappointed_take_over() {
+fn with_offline_keys_validators_refuse_stop_directives_and_unappointed_takeovers() {
     let (runs, tally) = run_all(THEFTS, thefts::intruded);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
     for what in ["refused: has_seat", "refused: not_appointed"] {
@@ -236,7 +236,7 @@ fn with_offline_keys_validators_refuse_a_stop_and_an_unappointed_take_over() {
 }
 
 #[test]
-fn an_appointed_registry_recovers_what_a_thief_has_sealed() {
+fn an_appointed_registry_recovers_a_chain_sealed_with_a_stolen_authority_key() {
     let (runs, tally) = run_all(THEFTS, thefts::usurped);
     println!("{tally:?}");
     assert_eq!(tally.get("take-over"), Some(&runs), "{tally:?}");
@@ -245,13 +245,13 @@ fn an_appointed_registry_recovers_what_a_thief_has_sealed() {
 }
 
 #[test]
-fn a_forged_record_in_an_answer_misleads_no_registry() {
+fn a_forged_record_reported_by_a_node_does_not_mislead_the_registry() {
     let (runs, tally) = run_all(THEFTS, thefts::forged);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
 }
 
 #[test]
-fn survivors_that_are_locked_on_a_thiefs_record_recover() {
+fn survivors_locked_on_a_record_signed_with_a_stolen_key_recover() {
     let (runs, tally) = run_all(THEFTS, thefts::locked);
     println!("{tally:?}");
     // Every run makes blocks again. In some the survivors fetch the block in time, or refuse the record's number.
@@ -260,7 +260,7 @@ fn survivors_that_are_locked_on_a_thiefs_record_recover() {
 }
 
 #[test]
-fn a_quorum_that_returns_after_its_loss_was_accepted_stops() {
+fn an_old_quorum_that_returns_after_a_forced_recovery_stops_with_a_conflict() {
     let (runs, tally) = run_all(20, quorum_back_after_its_loss);
     assert_eq!(
         tally.get("conflict after force"),
@@ -275,7 +275,7 @@ const LIARS: u64 = SEEDS;
 /// Under `RECOVERY_TRUST=crash` and `byzantine`: a lie that contradicts itself is refused by the check of the
 /// product, and one that nobody can detect does no harm within the margin.
 #[test]
-fn a_survivor_that_lies_forks_nothing() {
+fn a_survivor_that_lies_during_a_recovery_causes_no_fork() {
     for trust in 0..2 {
         let (runs, tally) = run_all(LIARS / 2, |seed| lying_survivor(2 * seed + trust));
         println!("{tally:?}");
@@ -297,7 +297,7 @@ fn a_survivor_that_lies_forks_nothing() {
 }
 
 #[test]
-fn an_outage_causes_what_readiness_said() {
+fn a_random_outage_has_the_outcome_that_the_readiness_report_predicted() {
     let (runs, tally) = run_all(100, forecasts::random_outage);
     println!("{tally:#?}");
     for loss in ["replacement", "recovery", "stop"] {

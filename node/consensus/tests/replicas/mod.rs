@@ -55,7 +55,7 @@ fn replicas_recover_lost_quorums_without_a_fork() {
 }
 
 #[test]
-fn the_active_replica_may_be_lost_with_two_of_four_validators() {
+fn the_chain_recovers_after_losing_the_active_replica_and_two_of_four_validators() {
     let expected = [("failover", 1), ("recovery record", 1), ("take-over", 0)];
     each_run_has(&expected, failovers::machine_lost);
 }
@@ -74,7 +74,7 @@ fn healing_resumes_when_etcd_has_a_quorum_again() {
 }
 
 #[test]
-fn a_restored_etcd_recovers_no_second_time() {
+fn restoring_etcd_from_a_snapshot_does_not_cause_a_second_recovery() {
     let once = ("recovery record", 1);
     let (runs, tally) = covers(SCRIPTED, &["rollback noticed"], |seed| {
         failovers::restored(seed, Witnesses::Current)
@@ -96,7 +96,7 @@ fn a_restored_etcd_recovers_no_second_time() {
 }
 
 #[test]
-fn a_successor_finishes_removals_and_seats_none_of_their_targets() {
+fn the_next_active_replica_finishes_pending_removals_and_gives_those_nodes_no_seat() {
     let expected = [("late call: Remove", 1), ("node added", 2)];
     each_run_has(&expected, failovers::late_removal);
     let expected = [("late call: Erase", 1), ("recovery record", 1)];
@@ -105,7 +105,7 @@ fn a_successor_finishes_removals_and_seats_none_of_their_targets() {
 }
 
 #[test]
-fn a_late_start_or_stop_is_undone() {
+fn a_deposed_replicas_late_node_start_or_stop_is_undone() {
     let expected = [("late call: Stop", 1), ("node added", 0)];
     each_run_has(&expected, failovers::late_stop);
     let expected = [("unexpected instance stopped", 1), ("node removed", 0)];
@@ -115,7 +115,7 @@ fn a_late_start_or_stop_is_undone() {
 }
 
 #[test]
-fn replicas_bring_about_what_is_wanted_whichever_calls_come_late() {
+fn replicas_reach_the_desired_state_despite_randomly_delayed_runtime_calls() {
     let wanted = CALLS.map(|call| format!("late call: {call:?}"));
     let wanted = wanted.each_ref().map(String::as_str);
     covers(HISTORIES, &wanted, failovers::random_late_calls);

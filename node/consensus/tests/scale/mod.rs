@@ -16,7 +16,7 @@ const COSTS: Costs = Costs {
 const BLOCK_COST: Micros = 3_250;
 
 #[test]
-fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
+fn messages_per_node_and_block_grow_linearly_with_the_number_of_validators() {
     // The two largest sets take a minute.
     let is_long_run = std::env::var_os("AXOLOTL_SOAK").is_some();
     let sizes = [4, 7, 10, 16, 50, 100].into_iter();

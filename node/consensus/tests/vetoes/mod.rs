@@ -18,7 +18,7 @@ fn without_heartbeats(mut setup: Setup) -> Setup {
 }
 
 #[test]
-fn a_thief_gets_no_early_seal_unless_validators_have_exited() {
+fn a_stolen_authority_key_cannot_force_an_early_seal_unless_validators_have_exited() {
     holds(3, vetoes::two_silent);
     holds(3, vetoes::one_exit_one_silent);
     holds(3, vetoes::one_node_reset);
@@ -32,7 +32,7 @@ fn a_thief_gets_no_early_seal_unless_validators_have_exited() {
 }
 
 #[test]
-fn stopped_validators_are_recovered_before_the_full_veto_ends() {
+fn a_quorum_lost_to_stopped_validators_is_recovered_before_the_full_seal_veto_ends() {
     let (runs, tally) = run_all(5, vetoes::two_stopped);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
     let (_, tally) = run_all(2, |seed| without_heartbeats(vetoes::two_stopped(seed)));
@@ -40,7 +40,7 @@ fn stopped_validators_are_recovered_before_the_full_veto_ends() {
 }
 
 #[test]
-fn crashed_validators_are_restarted_first() {
+fn crashed_validators_are_restarted_without_sealing_the_epoch() {
     let (_, tally) = run_all(5, vetoes::two_crash);
     assert_eq!(tally.get("seal"), None, "{tally:?}");
 }
@@ -53,7 +53,7 @@ fn an_idle_chain_makes_one_block_a_minute() {
 }
 
 #[test]
-fn nothing_waits_for_a_rare_block() {
+fn the_long_idle_block_interval_delays_no_fork_upgrade_or_failure_detection() {
     holds(2, vetoes::fork_while_idle);
     holds(2, vetoes::away_while_idle);
     holds(2, vetoes::upgraded_while_idle);
@@ -62,13 +62,13 @@ fn nothing_waits_for_a_rare_block() {
 }
 
 #[test]
-fn heartbeats_hold_up_no_recovery() {
+fn heartbeats_that_are_replayed_or_from_sealed_validators_do_not_block_a_recovery() {
     holds(2, vetoes::replayed);
     holds(3, vetoes::one_sealed_two_back);
 }
 
 #[test]
-fn random_histories_hold_with_heartbeats() {
+fn invariants_hold_under_random_faults_with_validator_heartbeats_enabled() {
     run_all(100, |seed| with_heartbeats(random_loss(seed)));
     run_all(30, |seed| with_heartbeats(random_fleet(seed)));
 }

@@ -410,8 +410,8 @@ async fn a_validator_killed_during_a_cancelled_scale_up_is_replaced() -> anyhow:
 /// Validators are killed, stopped, crashed and paused, and others wished for, one after the other and without waiting
 /// until the last thing has healed.
 #[tokio::test(flavor = "multi_thread")]
-async fn faults_and_wishes_at_random_lose_nothing_of_containers() -> anyhow::Result<()> {
-    let mut dice = Dice::new("faults_and_wishes_at_random_lose_nothing_of_containers");
+async fn random_container_faults_and_scaling_lose_no_transaction() -> anyhow::Result<()> {
+    let mut dice = Dice::new("random_container_faults_and_scaling_lose_no_transaction");
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(4).await?;
     let (begun, mut faults) = (Instant::now(), 0);

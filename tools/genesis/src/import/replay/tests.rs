@@ -212,7 +212,7 @@ fn a_rehearsal_follows_a_chain_that_outruns_its_states() {
 }
 
 #[test]
-fn kept_work_that_does_not_fit_is_done_again() {
+fn a_stale_or_corrupt_rehearsal_is_replayed() {
     type Spoil = fn(&mut Site);
     let spoilers: [Spoil; 2] = [
         |site| site.genesis["alloc"][Address::ZERO.to_string()] = json!({ "balance": "0x0" }),

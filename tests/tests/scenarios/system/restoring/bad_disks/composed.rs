@@ -318,17 +318,17 @@ async fn scripted(story: Story) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn one_validator_survives_a_drawn_story() -> anyhow::Result<()> {
+async fn one_validator_survives_random_fault_sequences() -> anyhow::Result<()> {
     drawn(1).await
 }
 
 #[tokio::test]
-async fn four_validators_survive_a_drawn_story() -> anyhow::Result<()> {
+async fn four_validators_survive_random_fault_sequences() -> anyhow::Result<()> {
     drawn(4).await
 }
 
 #[tokio::test]
-async fn seven_validators_survive_a_drawn_story() -> anyhow::Result<()> {
+async fn seven_validators_survive_random_fault_sequences() -> anyhow::Result<()> {
     drawn(7).await
 }
 
