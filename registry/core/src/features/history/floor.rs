@@ -160,15 +160,24 @@ impl Floor {
             return;
         };
 
-        let depth = depth_after(state, beat, self.depth_of(key));
+        let stored_depth = self.depth_of(key);
+        let depth = depth_after(state, beat, stored_depth);
+
+        // This node succeeds those that are gone and kept no more. They could never report a lower
+        // setting.
+        let is_succeeded =
+            |other: &PublicKey, theirs: Depth| assured(theirs) <= depth && is_gone(state, other);
+
+        // Most heartbeats change nothing, and `change` would copy every depth to find that out.
+        let is_depth_unchanged = stored_depth == Some(depth);
+        let mut listed = self.stored.depths.iter();
+        let succeeds_a_node = listed.any(|(other, theirs)| is_succeeded(other, *theirs));
+        if is_depth_unchanged && !succeeds_a_node {
+            return;
+        }
+
         self.change(out, |stored| {
             stored.depths.insert(*key, depth);
-
-            // This node succeeds those that are gone and kept no more. They could never report a
-            // lower setting.
-            let is_succeeded = |other: &PublicKey, theirs: Depth| {
-                assured(theirs) <= depth && is_gone(state, other)
-            };
             stored
                 .depths
                 .retain(|other, theirs| !is_succeeded(other, *theirs));
