@@ -144,6 +144,13 @@ impl FromIterator<Height> for BlockRanges {
     }
 }
 
+/// Collects the heights that are in any of the sets.
+impl FromIterator<Self> for BlockRanges {
+    fn from_iter<I: IntoIterator<Item = Self>>(sets: I) -> Self {
+        Vec::from_iter(sets.into_iter().flat_map(|set| set.0)).into()
+    }
+}
+
 /// `block 7`, or `blocks 1 to 900, 950`.
 impl fmt::Display for BlockRanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -193,6 +200,16 @@ mod tests {
                 assert_eq!(ranges.without(&other), both(&set - &other_set));
             }
         }
+    }
+
+    #[test]
+    fn sets_are_collected_into_their_union() {
+        let blocks = |(first, last)| BlockRanges::of(Height(first), Height(last));
+        let sets = [(20, 30), (1, 5), (9, 8), (4, 7), (8, 9), (22, 25)].map(blocks);
+
+        let union = BlockRanges::from_iter(sets);
+        assert_eq!(Vec::from_iter(union.iter()), [1..=9, 20..=30]);
+        assert!(BlockRanges::from_iter(Vec::<BlockRanges>::new()).is_empty());
     }
 
     #[test]

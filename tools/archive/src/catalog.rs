@@ -426,11 +426,10 @@ impl Catalog {
 
     /// Returns the blocks of a chain that some manifest records as packed.
     pub fn recorded(&self, line: &Timelines) -> BlockRanges {
-        let records = self.manifests.iter().map(|manifest| {
-            let blocks = shared_blocks(line, manifest.line(), &manifest.packed);
-            (&manifest.base.id, blocks)
-        });
-        Copies::from_iter(records).held()
+        self.manifests
+            .iter()
+            .map(|manifest| shared_blocks(line, manifest.line(), &manifest.packed))
+            .collect()
     }
 
     /// Returns the blocks of a chain whose packs are gone.

@@ -12,7 +12,7 @@ use axolotl_chain::{
     stored::StoredHistory,
 };
 use axolotl_client::output;
-use axolotl_common::{BlockRanges, Copies, Height, error_chain};
+use axolotl_common::{BlockRanges, Height, error_chain};
 use axolotl_ledger::ChainSpec;
 
 use super::{
@@ -195,7 +195,7 @@ impl StoredHistory for ArchivedBlocks {
         let of_segments = self.routes.iter().map(|(_, blocks)| blocks.clone());
         let of_bases = self.bases.iter().map(StoredHistory::holds);
         let parts = of_bases.chain(of_segments).chain([self.packed.clone()]);
-        Copies::from_iter(parts.enumerate()).held()
+        parts.collect()
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {

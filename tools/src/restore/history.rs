@@ -15,7 +15,7 @@ use axolotl_chain::{
 };
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
-    BlockRanges, Copies, Height,
+    BlockRanges, Height,
     registry_api::{CatchUp, StatusResponse},
 };
 use axolotl_registry_server::restored_from;
@@ -55,12 +55,7 @@ pub(super) struct Joined(pub(super) Vec<Box<dyn StoredHistory>>);
 
 impl StoredHistory for Joined {
     fn holds(&self) -> BlockRanges {
-        let copies: Copies<_> = self
-            .0
-            .iter()
-            .map(|source| (source, source.holds()))
-            .collect();
-        copies.held()
+        self.0.iter().map(|source| source.holds()).collect()
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {

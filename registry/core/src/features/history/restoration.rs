@@ -10,7 +10,7 @@ use std::{
 };
 
 use axolotl_common::{
-    BlockRanges, Copies, Epoch, Height, NodeId, ProcessId, PublicKey,
+    BlockRanges, Epoch, Height, NodeId, ProcessId, PublicKey,
     membership::RecordKind,
     registry_api::{Heartbeat, HistoryOffer, HistoryWork, Notice},
 };
@@ -194,8 +194,8 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
         .offers(now)
         .map(|offer| offer.holds.as_ref().unwrap_or(&any));
     let available = offered.chain(disks.iter().map(in_disk));
-    let stored: Copies<()> = available.map(|blocks| ((), blocks.clone())).collect();
-    let mut restorable = stored.held().within(&census.awaited());
+    let stored: BlockRanges = available.cloned().collect();
+    let mut restorable = stored.within(&census.awaited());
     // A block is proven by the one above it, so nothing below a lost block can be added.
     if let Some(broken) = census.below_all().without(&restorable).last() {
         restorable = restorable.without(&BlockRanges::of(Height(0), broken));
