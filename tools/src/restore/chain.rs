@@ -95,8 +95,11 @@ impl Inputs {
             "the surviving node has received more blocks since the plan was made; repeat this command"
         );
 
-        // The open node also has the blocks that it has regained from its consensus log.
+        // Open the sources only now: opening the node may have changed its files, which are one of
+        // the sources.
         let mut sources = older.open(restore);
+
+        // The open node also has the blocks that it has regained from its consensus log.
         if let Some(node) = &node {
             sources.0.insert(0, history::OfChain::boxed(&node.chain));
         }

@@ -237,18 +237,16 @@ impl Deferred {
         let mut later = sources.clone();
         later.0.retain(is_served_later);
 
-        let mut archives = later.clone();
-        archives
-            .0
-            .retain(|source| archive_at(&source.location, &restore.survey).is_some());
-        let in_archives = archives.open(restore).holds();
+        let is_archive = |source: &Source| archive_at(&source.location, &restore.survey).is_some();
+        let (archives, files) = later.0.iter().cloned().partition(is_archive);
+        let in_archives = Readable(archives).open(restore).holds();
 
         // The archiver can finish alone if the few blocks above its archive are loaded first.
         let oldest = restore.history.oldest_block();
         let available = if in_archives.contains(oldest) {
             in_archives
         } else {
-            later.open(restore).holds()
+            in_archives.with(&Readable(files).open(restore).holds())
         };
         Self {
             blocks: run_from(oldest, &available),

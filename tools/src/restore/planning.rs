@@ -94,19 +94,26 @@ pub(super) fn make(survey: &mut Survey, args: &RestoreArgs) -> anyhow::Result<Pl
         only_unpacks: args.unpack.is_some(),
     };
 
-    if let Some(restart) = repeated_restart(survey, request)? {
+    // Only --timeline changes the candidates: it may name a disowned timeline.
+    let by_default = Candidates::of(survey, None);
+    let with_named = request
+        .timeline
+        .map(|name| Candidates::of(survey, Some(name)));
+    let requested = with_named.as_ref().unwrap_or(&by_default);
+
+    if let Some(restart) = repeated_restart(survey, request, requested, by_default.latest())? {
         // Without its flags, the command continues the timeline that it has started.
         let mut plan = if request.needs_new_validators {
             let newest = newest_in_site(survey).context("the site has no disk")?;
             Plan::new(Procedure::Start, newest.clone())
         } else {
-            choose(survey, Request::default())?
+            choose(survey, Request::default(), &by_default)?
         };
         plan.finishes = Some(restart);
         return Ok(plan);
     }
 
-    let mut plan = choose(survey, request)?;
+    let mut plan = choose(survey, request, requested)?;
     if let Some(epoch) = args.epoch.filter(|_| plan.epoch.is_some()) {
         plan.epoch = Some(Epoch(epoch));
     }
@@ -123,9 +130,10 @@ fn newest_in_site(survey: &Survey) -> Option<&Position> {
 fn requested_base(
     survey: &Survey,
     request: Request,
+    candidates: &Candidates,
     in_site: Option<&Position>,
 ) -> anyhow::Result<RequestedBase> {
-    let chosen = Candidates::of(survey, request.timeline).choose(request.timeline, survey);
+    let chosen = candidates.choose(request.timeline, survey);
     let (line, last_block) = match (chosen, in_site) {
         (Ok(chosen), _) => (chosen.best.timelines, chosen.last_block),
         // Every copy of the named timeline may have been deleted since the first command.
@@ -149,23 +157,28 @@ fn requested_base(
 }
 
 /// Returns the restart that this request has already made, if the site's validators continue it.
+/// `latest` is the best copy of the latest timeline that is not disowned.
 ///
 /// Fails if that restart has continued elsewhere: the command can neither finish it, nor discard
 /// its blocks without the operator's consent.
-fn repeated_restart(survey: &Survey, request: Request) -> anyhow::Result<Option<EarlierRestart>> {
+fn repeated_restart(
+    survey: &Survey,
+    request: Request,
+    candidates: &Candidates,
+    latest: Option<&Position>,
+) -> anyhow::Result<Option<EarlierRestart>> {
     if !request.forces_restart() || request.only_unpacks {
         return Ok(None);
     }
     let in_site = newest_in_site(survey);
-    let base = requested_base(survey, request, in_site)?;
+    let base = requested_base(survey, request, candidates, in_site)?;
     let restart_from_base = |copy: &Position| {
         EarlierRestart::of_copy(copy, &survey.stores)
             .filter(|restart| base.is_base_of(*restart, copy))
             .filter(|restart| !restart.is_abandoned_by(request.timeline))
     };
 
-    let candidates = Candidates::of(survey, None);
-    let Some(latest) = candidates.latest() else {
+    let Some(latest) = latest else {
         return Ok(None);
     };
     let site_is_on_latest = in_site.is_some_and(|copy| copy.timelines == latest.timelines);
@@ -322,9 +335,8 @@ impl Candidates {
 }
 
 /// Plans a request that repeats no earlier one.
-fn choose(survey: &mut Survey, request: Request) -> anyhow::Result<Plan> {
+fn choose(survey: &mut Survey, request: Request, candidates: &Candidates) -> anyhow::Result<Plan> {
     // Forked disks must not decide where the timeline ends, so it is chosen again without them.
-    let candidates = Candidates::of(survey, request.timeline);
     let id = timeline_of(&candidates.choose(request.timeline, survey)?.best);
     let archived = candidates.branches.iter().find(|branch| branch.id == id);
     let archived_end = archived.and_then(|branch| branch.newest.as_ref());
