@@ -263,13 +263,9 @@ impl Gateway {
                 if calls.iter().all(is_plain) {
                     let relayed = self.relay.relay_to(body, &Route::Batch, &seen).await;
 
-                    // Nobody looks for `null` within this answer, so such a batch is asked again,
-                    // call by call.
-                    let is_doubtful = lookups::is_partial(&self.relay, &relayed)
-                        && calls.iter().any(|call| lookups::key_of(call).is_some());
-                    if !is_doubtful {
+                    if let Some(reply) = lookups::trusted(&self.relay, &calls, relayed).await {
                         let ids = calls.into_iter().filter_map(|call| call.id).collect();
-                        return relayed.reply.addressed_to_all(ids);
+                        return reply.addressed_to_all(ids);
                     }
                 }
                 if calls.iter().all(|call| call.id.is_none()) {

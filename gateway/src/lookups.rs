@@ -24,6 +24,10 @@ use crate::{
 /// geth's text, by which clients that poll for a receipt know to ask again.
 const INDEXING: &str = "transaction indexing is in progress";
 
+/// [`Plan::of`] reads no call on a chain without blocks below its origin. With this origin it finds
+/// the hash in a call on any chain.
+const HIGHEST_ORIGIN: Origin = Origin::at(Height(u64::MAX));
+
 /// Returns the hash of the block or transaction that a call is about, if it names one.
 pub(crate) fn key_of(call: &Call) -> Option<Key> {
     let first_hash = || {
@@ -34,7 +38,7 @@ pub(crate) fn key_of(call: &Call) -> Option<Key> {
     match &*call.method {
         "axolotl_getReceiptProof" => first_hash().map(Key::Transaction),
         "axolotl_getCommitCertificate" => first_hash().map(Key::Block),
-        _ => match Plan::of(call, Origin::at(Height(u64::MAX)))? {
+        _ => match Plan::of(call, HIGHEST_ORIGIN)? {
             Plan::Hash(key) => Some(key),
             Plan::Block(_) | Plan::Range(_) => None,
         },
@@ -43,7 +47,7 @@ pub(crate) fn key_of(call: &Call) -> Option<Key> {
 
 /// Whether the node that answered lacks old blocks that the chain is meant to keep, or may lack the
 /// newest ones.
-pub(crate) fn is_partial(relay: &Relay, relayed: &Relayed) -> bool {
+fn is_partial(relay: &Relay, relayed: &Relayed) -> bool {
     let node = relayed.node.as_ref();
     node.is_some_and(|node| relay.nodes.lacks_history(node) || !node.was_ready())
 }
@@ -60,6 +64,19 @@ pub(crate) async fn answer(relay: &Relay, call: &Call, route: &Route, seen: &Hea
         }
         Some(key) => Box::pin(ask_again(relay, call, key, seen)).await,
     }
+}
+
+/// Returns the answer to a batch, unless its calls must be repeated one by one: another node may
+/// have a result where a partial one has answered with `null` or an error.
+pub(crate) async fn trusted(relay: &Relay, calls: &[Call], relayed: Relayed) -> Option<Reply> {
+    let is_doubtful =
+        is_partial(relay, &relayed) && calls.iter().any(|call| key_of(call).is_some());
+    if !is_doubtful {
+        return Some(relayed.reply);
+    }
+
+    let reply = relayed.reply.prefetch().await;
+    reply.has_only_results().then_some(reply)
 }
 
 /// Returns the answer of a node that can tell, or else the error for missing history.

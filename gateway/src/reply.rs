@@ -489,6 +489,13 @@ impl Reply {
         text.ends_with(b"\"result\":null}")
     }
 
+    /// Whether this is a small answer to a batch, and no member is `null` or an error.
+    pub(crate) fn has_only_results(&self) -> bool {
+        let has_result = |member: &Self| member.result_text().is_some();
+        self.split()
+            .is_some_and(|members| members.iter().all(has_result))
+    }
+
     /// Returns the error in the answer, if there is one. No node sends a large one to a call that is looked at.
     pub(crate) fn refusal(&self) -> Option<Refused> {
         let text = self.text().filter(|text| !begins_with_result(text))?;

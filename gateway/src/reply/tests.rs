@@ -16,3 +16,20 @@ fn an_error_in_another_layout_is_found() {
     let reply = Reply::whole(StatusCode::OK, text.into());
     assert_eq!(reply.refusal().unwrap().code, 3);
 }
+
+#[test]
+fn a_null_or_an_error_in_a_batch_is_not_a_result() {
+    let pending = r#"{"id":1,"result":{"blockHash":null}}"#;
+    let null = r#"{ "result": null, "id": 2 }"#;
+    let error = r#"{"id":2,"error":{"code":-32000,"message":"not here"}}"#;
+
+    for (text, expected) in [
+        (format!("[{pending},{pending}]"), true),
+        (format!("[{pending},{null}]"), false),
+        (format!("[{pending},{error}]"), false),
+        (error.to_owned(), false),
+    ] {
+        let reply = Reply::whole(StatusCode::OK, text.clone());
+        assert_eq!(reply.has_only_results(), expected, "{text}");
+    }
+}

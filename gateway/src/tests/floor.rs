@@ -185,3 +185,18 @@ async fn a_node_that_was_never_ready_cannot_tell_that_a_hash_is_unknown() {
     successor.chain().is_alone = false;
     assert!(is_null(&client.post(&call(RECEIPT, OLD)).await));
 }
+
+#[tokio::test]
+async fn a_batch_that_a_partial_node_answers_in_full_is_not_repeated() {
+    let node = node_from(1);
+    node.chain().is_alone = true;
+    node.chain().receipts_from = 0;
+    let client = Client::before(&[&node]).await;
+
+    let batch = json!([call(RECEIPT, OLD), call(RECEIPT, OLD)]);
+    let answers = client.post(&batch).await;
+
+    assert_eq!(answers[0]["result"], "a receipt");
+    assert_eq!(answers[1]["result"], "a receipt");
+    assert_eq!(node.chain().receipt_reads, 2);
+}
