@@ -9,6 +9,7 @@ pub mod block_ranges;
 pub mod certificate;
 pub mod copies;
 pub mod crypto;
+pub mod disowned;
 pub mod encrypted;
 pub mod error_chain;
 pub mod evidence;

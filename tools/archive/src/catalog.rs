@@ -8,14 +8,14 @@ use std::{
 };
 
 use axolotl_chain::{Holdings, Timeline, Timelines};
-use axolotl_common::{BlockRanges, Copies, Epoch, Hash, Height, copies::shared_blocks};
+use axolotl_common::{BlockRanges, Copies, Epoch, Hash, Height, copies::shared_blocks, disowned};
 use serde::{Deserialize, Serialize};
 
 use crate::Manifest;
 
 pub(crate) const BASES: &str = "bases";
 pub(crate) const BLOCKS: &str = "blocks";
-pub(crate) const DISOWNED: &str = "disowned";
+pub(crate) const DISOWNED: &str = disowned::DIRECTORY;
 pub(crate) const PACKS: &str = "packs";
 /// Heights whose segments share a directory.
 const GROUP_BLOCKS: u64 = 10_000;
@@ -60,7 +60,7 @@ impl TimelineId {
 
     /// Returns the name of the object that marks it as disowned.
     pub fn mark(self) -> String {
-        format!("{DISOWNED}/{self}.age")
+        disowned::mark(self)
     }
 
     pub(crate) fn of_mark(name: &str) -> Option<Self> {
@@ -79,7 +79,8 @@ impl TimelineId {
 
 impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08}-{:016x}", self.epoch.0, self.record)
+        let name = disowned::timeline_name(self.epoch, format_args!("{:016x}", self.record));
+        f.write_str(&name)
     }
 }
 

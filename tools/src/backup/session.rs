@@ -13,7 +13,7 @@ use axolotl_archive::{
 use axolotl_chain::{SnapshotContents, Timeline, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
-    Epoch, Hash, Height, NodeId,
+    Epoch, Hash, Height, NodeId, disowned,
     registry_api::{
         ArchiveProgress, ArchiveReceipt, BackupSummary, KnownArchive, MembershipResponse,
         StatusResponse,
@@ -51,10 +51,9 @@ pub(super) struct Session {
 /// Another site has disowned the timeline that this one writes.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this chain's timeline {} is disowned, so another site continues the chain, and a restore would skip the blocks made here. \
-     Stop one of the two. To keep this one, then delete {} from the archive",
+    "this chain's timeline {} is disowned, so {}",
     .0.epoch,
-    .0.mark()
+    disowned::advice(&.0.mark())
 )]
 pub(super) struct Disowned(pub(super) TimelineId);
 

@@ -8,7 +8,7 @@ pub mod types;
 use std::{collections::BTreeMap, fmt};
 
 use axolotl_common::{
-    Epoch, Height,
+    Epoch, Height, disowned,
     registry_api::{ArchiveProgress, ArchiveStatus, BackupStatus, BackupSuccess, KnownArchive},
 };
 use serde::Serialize;
@@ -125,12 +125,15 @@ impl fmt::Display for BackupWarning {
                     (None, None) => f.write_str("; its first base snapshot may still be running"),
                 }
             }
-            Self::TimelineDisowned { timeline } => write!(
-                f,
-                "this site's timeline {timeline} is disowned in the archive: another site continues the chain, and a restore would \
-                 skip the blocks made here. Stop one of the two. To keep this one, then delete disowned/{:08}-*.age from the archive",
-                timeline.0
-            ),
+            Self::TimelineDisowned { timeline } => {
+                // The archiver reports only the timeline's number.
+                let mark = disowned::mark(disowned::timeline_name(*timeline, "*"));
+                write!(
+                    f,
+                    "this site's timeline {timeline} is disowned in the archive: {}",
+                    disowned::advice(&mark)
+                )
+            }
             Self::BackupFailed { state_only, cause } => {
                 write!(f, "the last {} backup failed: {cause}", kind(*state_only))
             }
