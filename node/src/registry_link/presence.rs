@@ -199,9 +199,13 @@ pub async fn register_until_alone(
     let mut refusal = None::<CallError>;
     let mut clearance = Clearance::default();
 
-    let is_held = |hold: Option<Box<RefusalProof>>| {
-        is_validator
-            && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold))
+    let clearance_of = |proofs: FrontierProofs, certificate, hold: Option<Box<RefusalProof>>| {
+        let is_held = is_validator
+            && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold));
+        Clearance {
+            proofs: proofs.with_highest(certificate),
+            is_held,
+        }
     };
 
     loop {
@@ -212,10 +216,7 @@ pub async fn register_until_alone(
         match answer {
             Ok(response) => {
                 refusal = None;
-                clearance = Clearance {
-                    proofs: response.proofs.with_highest(response.certificate),
-                    is_held: is_held(response.hold),
-                };
+                clearance = clearance_of(response.proofs, response.certificate, response.hold);
                 if response.reads_archive {
                     limit = ARCHIVE_TIMEOUT;
                 }
@@ -233,10 +234,7 @@ pub async fn register_until_alone(
                 };
                 let asking = client.frontier_after(&error, question);
                 if let Some(Some(frontier)) = shutdown.run_until_cancelled(asking).await {
-                    clearance = Clearance {
-                        proofs: frontier.proofs.with_highest(frontier.certificate),
-                        is_held: is_held(frontier.hold),
-                    };
+                    clearance = clearance_of(frontier.proofs, frontier.certificate, frontier.hold);
                     if frontier.reads_archive {
                         limit = ARCHIVE_TIMEOUT;
                     }
