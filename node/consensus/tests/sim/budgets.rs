@@ -19,12 +19,7 @@ fn with_budgets(mut setup: Setup, second: u64) -> Setup {
     events.push((second * SECOND, Fault::Fleet(FleetFault::Budgets)));
     events.sort_by_key(|(at, _)| *at);
     setup.plan.transaction_every = 2 * SECOND;
-    setup.copying = Some(Copying {
-        lag: 3,
-        takes: 2 * SECOND,
-        lacks_for: 10 * SECOND,
-        is_crowded: false,
-    });
+    setup.copying = Some(Copying::QUICK);
     setup
 }
 

@@ -60,12 +60,7 @@ fn with_one_full_node(mut setup: Setup) -> Setup {
     if let Some(loss) = &mut setup.loss {
         loss.traps.clear();
     }
-    setup.copying = Some(Copying {
-        lag: 3,
-        takes: 2 * SECOND,
-        lacks_for: 10 * SECOND,
-        is_crowded: false,
-    });
+    setup.copying = Some(Copying::QUICK);
     setup
 }
 

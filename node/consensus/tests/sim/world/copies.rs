@@ -34,6 +34,16 @@ pub(crate) struct Copying {
     pub(crate) is_crowded: bool,
 }
 
+impl Copying {
+    /// For runs in which nodes prune: a copy and its older blocks arrive within seconds.
+    pub(crate) const QUICK: Self = Self {
+        lag: 3,
+        takes: 2_000_000,
+        lacks_for: 10_000_000,
+        is_crowded: false,
+    };
+}
+
 impl World {
     /// Starts to copy the state of another node, if this one is far behind or nobody has the next block any more.
     /// Returns whether there is one to copy.
