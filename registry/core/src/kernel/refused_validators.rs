@@ -32,7 +32,8 @@ struct Sighting {
 struct RefusedKey {
     /// Highest counter of a refused call.
     counter: u64,
-    /// Absent unless the key's last call was one.
+    /// The key's last call, if the registry refused it and it came from a former validator in one
+    /// of its own epochs.
     sighting: Option<Sighting>,
     /// Requests for the frontier that the key may still make.
     requests: Bucket,
