@@ -95,7 +95,9 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
 async fn report_failures(registry: &Registry, mut failures: Receiver<Option<String>>) {
     while failures.changed().await.is_ok() {
         let failure = failures.borrow_and_update().clone();
-        registry.note(move |core| core.note_delivery(failure)).await;
+        registry
+            .note(move |core| core.monitoring().set_alert_failure(failure))
+            .await;
     }
 }
 

@@ -57,7 +57,7 @@ impl Duties {
                 }
             } else if runtime.keeps_lease() {
                 registry
-                    .with_core(move |core, _| core.read_local_lease(None))
+                    .with_core(move |core, _| core.lease().sync_local(None))
                     .await?;
                 tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
             }

@@ -71,7 +71,7 @@ impl Reconciler {
         // Requests arrive before the first listing, and must not be answered as with RUNTIME=none.
         let capabilities = runtime.capabilities();
         registry
-            .input(move |core, at| core.meet_runtime(at, capabilities))
+            .input(move |core, at| core.runtime().set_capabilities(at, capabilities))
             .await?;
         Ok(Self {
             registry,
@@ -131,7 +131,7 @@ impl Reconciler {
             Some(Change::Look) | None => self.looked = None,
             Some(change) => {
                 self.registry
-                    .input(move |core, at| core.changed(at, change))
+                    .input(move |core, at| core.runtime().instance_changed(at, change))
                     .await?;
             }
         }
@@ -145,7 +145,7 @@ impl Reconciler {
                 Ok(Change::Look) => self.looked = None,
                 Ok(change) => {
                     self.registry
-                        .input(move |core, at| core.changed(at, change))
+                        .input(move |core, at| core.runtime().instance_changed(at, change))
                         .await?;
                 }
                 Err(_) => break,
@@ -191,14 +191,14 @@ impl Reconciler {
             Some(Command::Spawn(spec)) => match self.runtime.spawn(&spec).await {
                 Ok(instance) => {
                     self.registry
-                        .input(move |core, at| core.spawned(at, instance))
+                        .input(move |core, at| core.runtime().spawned(at, instance))
                         .await
                 }
                 Err(error) => {
                     self.count(&error);
                     let fault = error.notice();
                     self.registry
-                        .input(move |core, at| core.spawn_failed(at, &spec.node, fault))
+                        .input(move |core, at| core.runtime().spawn_failed(at, &spec.node, fault))
                         .await
                 }
             },
@@ -210,7 +210,7 @@ impl Reconciler {
             Some(Command::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
                 Ok(()) => {
                     self.registry
-                        .input(move |core, at| core.key_destroyed(at, &node))
+                        .input(move |core, at| core.runtime().key_destroyed(at, &node))
                         .await
                 }
                 Err(error) => self.leave_data(node, &error).await,
@@ -220,7 +220,7 @@ impl Reconciler {
                     // First, or a lack of space that has ended would cost the next data too.
                     self.check().await?;
                     self.registry
-                        .input(move |core, at| core.erased(at, &node))
+                        .input(move |core, at| core.runtime().erased(at, &node))
                         .await
                 }
                 Err(error) => self.leave_data(node, &error).await,
@@ -290,7 +290,7 @@ impl Reconciler {
         match removed {
             Ok(has_data) => {
                 self.registry
-                    .input(move |core, at| core.removed(at, &label, has_data))
+                    .input(move |core, at| core.runtime().removed(at, &label, has_data))
                     .await
             }
             Err(error) => {
@@ -304,7 +304,7 @@ impl Reconciler {
         self.count(error);
         tracing::warn!(node = %label, %error, "cannot clean up the data of {label}; retrying in a minute");
         self.registry
-            .input(move |core, at| core.data_stays(at, &label))
+            .input(move |core, at| core.runtime().disposal_failed(at, &label))
             .await
     }
 
@@ -317,7 +317,7 @@ impl Reconciler {
         let fault = self.runtime.check(release.as_deref()).await.err();
         let fault = fault.map(|error| error.notice());
         self.registry
-            .input(move |core, at| core.runtime_checked(at, fault))
+            .input(move |core, at| core.runtime().preflight_checked(at, fault))
             .await
     }
 
@@ -329,7 +329,11 @@ impl Reconciler {
         }
         self.stale_check_due = now + STALE_CHECK_INTERVAL;
         match self.runtime.stale().await {
-            Ok(nodes) => self.registry.note(move |core| core.note_stale(nodes)).await,
+            Ok(nodes) => {
+                self.registry
+                    .note(move |core| core.monitoring().set_stale_nodes(nodes))
+                    .await
+            }
             Err(error) => tracing::debug!(%error, "cannot check the settings of running nodes"),
         }
     }
@@ -362,14 +366,14 @@ impl Reconciler {
                 let text = format!("the {} runtime: {error}", self.runtime.name());
                 let fault = Notice::new(error.fault.code(), text);
                 self.registry
-                    .input(move |core, at| core.runtime_fault(at, Some(fault)))
+                    .input(move |core, at| core.runtime().set_fault(at, Some(fault)))
                     .await?;
                 return Ok(false);
             }
         };
         self.registry.metrics().runtime_answers(true);
         self.registry
-            .input(move |core, at| core.runtime_fault(at, None))
+            .input(move |core, at| core.runtime().set_fault(at, None))
             .await?;
         for double in self.registry.observe(found, data, missed).await? {
             tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
@@ -378,7 +382,7 @@ impl Reconciler {
         // Before the first start of a node, which would otherwise take a new value without an upgrade.
         if let Some(setting) = self.runtime.declared_release().await {
             self.registry
-                .input(move |core, at| core.release_declared(at, setting))
+                .input(move |core, at| core.runtime().declare_release(at, setting))
                 .await?;
         }
         self.check().await?;
@@ -397,13 +401,15 @@ async fn expand_volumes(
         sleep(tick).await;
         let mut faults = Vec::new();
         for volume in registry
-            .with_core(|core, at| core.short_volumes(at.now))
+            .with_core(|core, at| core.runtime().volumes_to_expand(at.now))
             .await?
         {
             match runtime.expand(&volume).await {
                 Ok(Some(bytes)) => {
                     registry
-                        .input(move |core, at| core.volume_expanding(at, volume.node, bytes))
+                        .input(move |core, at| {
+                            core.runtime().volume_expanding(at, volume.node, bytes)
+                        })
                         .await?;
                 }
                 Ok(None) => {}
@@ -411,7 +417,7 @@ async fn expand_volumes(
             }
         }
         registry
-            .note(move |core| core.note_unexpanded(faults))
+            .note(move |core| core.runtime().set_expansion_faults(faults))
             .await;
     }
 }
@@ -446,7 +452,7 @@ async fn run_readers(
                     registry.now(),
                 );
                 registry
-                    .note(move |core| core.reader_failed(now, spec.node, fault))
+                    .note(move |core| core.history().reader_failed(now, spec.node, fault))
                     .await;
             }
         }

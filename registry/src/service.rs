@@ -163,7 +163,7 @@ impl Registry {
         } = opened.map_err(CallError::from)?;
         outside.perform(&mut store, effects)?;
         match store.events_after(0, MAX_EVENTS) {
-            Ok(events) => core.recall(&events),
+            Ok(events) => core.restore_from_events(&events),
             // Healing does not depend on them.
             Err(error) => tracing::warn!(%error, "earlier incidents cannot be shown"),
         }
@@ -400,7 +400,7 @@ impl Registry {
             _ => self.of_node(&key),
         };
         let answer = caller
-            .call(move |core, at| core.register(at, signed, token.as_ref(), &request))
+            .call(move |core, at| core.nodes().register(at, signed, token.as_ref(), &request))
             .await;
         caller.with_proof(answer, key, process).await
     }
@@ -412,7 +412,8 @@ impl Registry {
         request: FrontierRequest,
     ) -> Result<FrontierResponse, ServiceError> {
         let caller = self.of_node(&signed.key);
-        let answer = caller.with_core(move |core, at| core.frontier(at.now, signed, request));
+        let answer =
+            caller.with_core(move |core, at| core.nodes().frontier(at.now, signed, request));
         let mut response = answer.await?.map_err(CallError::from)?;
 
         if let (Some(hold), Some(process)) = (&mut response.hold, request.process) {
@@ -429,7 +430,7 @@ impl Registry {
     ) -> Result<HealthResponse, ServiceError> {
         signed
             .map_or_else(|| self.in_lane(Lane::Readers), |by| self.of_node(&by.key))
-            .call(move |core, at| core.bare_heartbeat(at, signed, &label))
+            .call(move |core, at| core.nodes().poll_health(at, signed, &label))
             .await
     }
 
@@ -442,7 +443,7 @@ impl Registry {
     ) -> Result<Notice, ServiceError> {
         signed
             .map_or_else(|| self.clone(), |by| self.of_node(&by.key))
-            .call(move |core, at| core.consensus_failure(at, signed, &report))
+            .call(move |core, at| core.nodes().report_consensus_failure(at, signed, &report))
             .await
     }
 
@@ -455,7 +456,7 @@ impl Registry {
         let stream = stream.clone();
         let mut orders = self
             .of_node(stream.key())
-            .input(move |core, at| core.orders(at, &stream, sent))
+            .input(move |core, at| core.nodes().poll_directives(at, &stream, sent))
             .await?;
         if let Some((directives, _)) = &mut orders {
             self.sign_directives(directives).await?;
@@ -468,7 +469,7 @@ impl Registry {
         // An error means that the registry is ending: this state is not needed any more.
         let _ = self
             .of_node(stream.key())
-            .input(move |core, at| core.close_control(at, &stream))
+            .input(move |core, at| core.nodes().close_control_stream(at, &stream))
             .await;
     }
 }
@@ -481,7 +482,10 @@ impl Registry {
             .run(|owned, outside| {
                 let decisions = owned.store.newest_decisions(DECISIONS_SHOWN)?;
                 let steps = owned.recovery_steps()?;
-                let outcome = owned.core.status(outside.at(), decisions, steps);
+                let outcome = owned
+                    .core
+                    .monitoring()
+                    .status(outside.at(), decisions, steps);
                 owned.settle(outside, outcome)
             })
             .await
@@ -492,7 +496,7 @@ impl Registry {
         self.for_readers()
             .run(|owned, _| {
                 let steps = owned.recovery_steps()?;
-                Ok(owned.core.membership_shown(steps))
+                Ok(owned.core.views().membership(steps))
             })
             .await
     }
@@ -503,7 +507,7 @@ impl Registry {
             return Err(ServiceError::Ending);
         }
         self.in_lane(Lane::Probes)
-            .run(|owned, outside| Ok(owned.core.obstacles(outside.at().now)))
+            .run(|owned, outside| Ok(owned.core.views().obstacles(outside.at().now)))
             .await
     }
 
@@ -541,8 +545,8 @@ impl Registry {
         missed: bool,
     ) -> Result<Vec<Instance>, ServiceError> {
         let observed = self.call(move |core, at| {
-            core.note_data(data);
-            core.observe(at, found, missed)
+            core.runtime().set_nodes_with_data(data);
+            core.runtime().observe_instances(at, found, missed)
         });
         let unexpected = observed.await?;
         if !unexpected.is_empty() {
@@ -569,12 +573,14 @@ impl Registry {
 
     /// Returns the plan for now.
     pub async fn plan(&self) -> Result<Plan, ServiceError> {
-        self.input(Core::plan).await
+        self.input(|core, at| core.reconciler().plan(at)).await
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
     pub async fn begin(&self, action: Action) -> Result<Option<Command>, ServiceError> {
-        let command = self.input(move |core, at| core.begin(at, action)).await?;
+        let command = self
+            .input(move |core, at| core.reconciler().start_action(at, action))
+            .await?;
         if command.is_some() {
             self.confirm_writer().await?;
         }
@@ -636,7 +642,7 @@ impl Registry {
 
     async fn step_recovery(&self) -> Result<(), ServiceError> {
         self.run(|owned, outside| {
-            let outcome = owned.core.recover(outside.at());
+            let outcome = owned.core.reconciler().advance_recovery(outside.at());
             let had_effects = !outcome.effects.is_empty();
             owned.settle(outside, outcome)?;
             let recovery = owned.core.recovery();

@@ -1,20 +1,35 @@
 //! The registry's knowledge and decisions: who may register, who is alive, what to start again and when,
 //! which validators form the genesis, who replaces whom, and how a lost quorum is recovered.
 //!
-//! This crate has no clock, no randomness, no input and no output. [`Core`] has one method for each input.
-//! The method receives the [`Moment`] and random values as arguments, and returns an [`Outcome`]: effects,
-//! and an answer.
+//! This crate has no clock, no randomness, no input and no output. Each input is a method of a
+//! handle that borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the
+//! [`Moment`] and random values as arguments, and returns an [`Outcome`]: effects, and an answer.
 //!
 //! ```text
 //!  call, change, time ──> Core ──> [ Persist, Event, NotifyStreams, … ] ──> answer
 //! ```
+//!
+//! # Inputs
+//! | handle | for |
+//! |---|---|
+//! | [`Core::nodes`] | the calls of nodes |
+//! | [`Core::runtime`] | the reports of the runtime |
+//! | [`Core::reconciler`] | the steps of the reconciliation loop |
+//! | [`Core::lease`] | the renewals of the lease |
+//! | [`Core::admin`] | the calls of operators |
+//! | [`Core::governance`] | the changes of forks, parameters and owners |
+//! | [`Core::history`] | the inputs that restore missing blocks |
+//! | [`Core::backups`] | the calls about backups and archives |
+//! | [`Core::signing`] | the exchange with an external signer |
+//! | [`Core::monitoring`] | the status, and the observations of the shell that it shows |
+//! | [`Core::views`] | the read-only views of the state |
 //!
 //! # Layers
 //! A module imports only from those listed below it, except for the features' `types`; `tidy` checks that.
 //!
 //! | module | job |
 //! |---|---|
-//! | `inputs`, `operator` | [`Core`]: dispatches each input |
+//! | `inputs`, `operator` | [`Core`] and its handles: dispatch each input |
 //! | `views` | assemble `GET /status` |
 //! | `planning` | calls the rules of kernel and features in a fixed order |
 //! | [`cluster`], [`features`] | maintenance, upgrades, scaling, history, backups, incidents, health |
@@ -56,7 +71,10 @@ pub use self::{
         health::warnings::Warning,
         history::{disks::DiskWarning, warnings::HistoryWarning},
     },
-    inputs::Core,
+    inputs::{
+        AdminInputs, BackupInputs, Core, CoreViews, GovernanceInputs, HistoryInputs, LeaseInputs,
+        MonitoringInputs, NodeInputs, ReconcilerInputs, RuntimeInputs, SigningInputs,
+    },
     kernel::{
         handlers::{
             healing::ReportAnswer,

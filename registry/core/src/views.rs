@@ -1,5 +1,7 @@
 //! What the HTTP API shows of the state.
 
+pub(crate) mod overview;
 mod params;
 pub(crate) mod proposals;
 pub(crate) mod status;
+pub(crate) mod warnings;

@@ -44,7 +44,7 @@ async fn keep_lease(
     registry: &Registry,
     is_replica: bool,
 ) -> Result<(), ServiceError> {
-    let Some(me) = registry.with_core(|core, _| core.start()).await? else {
+    let Some(me) = registry.with_core(|core, _| core.registry_start()).await? else {
         return Ok(());
     };
     let mut lease = runtime.lease(me);
@@ -63,7 +63,7 @@ async fn keep_lease(
             Ok(Renewal { is_held, ballot }) => {
                 let until = if is_held { sent + Lease::TRUSTED } else { sent };
                 named = registry
-                    .call(move |core, at| core.hold_lease(at, until, ballot))
+                    .call(move |core, at| core.lease().hold(at, until, ballot))
                     .await?;
                 if was_held.replace(is_held) != Some(is_held) {
                     tracing::info!(lease = lease.name(), is_held, "the registry's lease");
@@ -114,7 +114,9 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
     while !registry.ending().is_cancelled() {
         changed.mark_unchanged();
         if registry.holds_lease().await? {
-            let wanted = registry.with_core(|core, _| core.budget()).await?;
+            let wanted = registry
+                .with_core(|core, _| core.views().disruption_budget())
+                .await?;
             match budget.apply(&wanted).await {
                 Ok(validators) => {
                     let now = Budget {
@@ -124,7 +126,9 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
                     if in_place.as_ref() != Some(&now) {
                         let budget = now.clone();
                         registry
-                            .input(move |core, at| core.budget_applied(at, budget))
+                            .input(move |core, at| {
+                                core.runtime().disruption_budget_applied(at, budget)
+                            })
                             .await?;
                         in_place = Some(now);
                     }
@@ -189,7 +193,9 @@ async fn keep_backup(
                 Ok(files) if files == kept => {}
                 Ok(files) => {
                     let bytes = files.values().map(String::len).sum();
-                    registry.note(move |core| core.note_backup(bytes)).await;
+                    registry
+                        .note(move |core| core.monitoring().set_registry_backup_size(bytes))
+                        .await;
                     match runtime.back_up(&files).await {
                         Ok(()) => kept = files,
                         Err(error) => {

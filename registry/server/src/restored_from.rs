@@ -72,7 +72,7 @@ async fn await_need(registry: &Registry) -> Result<(), ServiceError> {
     let mut quiet = 0;
     while quiet < QUIET_POLLS {
         sleep(POLL_INTERVAL).await;
-        let lacks_reader = registry.with_core(|core, at| core.lacks_reader(at.now));
+        let lacks_reader = registry.with_core(|core, at| core.history().lacks_reader(at.now));
         quiet = if lacks_reader.await? { quiet + 1 } else { 0 };
     }
     Ok(())

@@ -204,7 +204,7 @@ pub(super) async fn sources(
 ) -> Result<Json<Vec<BackupSource>>, ApiError> {
     Ok(Json(
         api.registry
-            .with_core(|core, at| core.backup_sources(at.now))
+            .with_core(|core, at| core.views().backup_sources(at.now))
             .await?,
     ))
 }
@@ -453,7 +453,9 @@ pub(super) async fn archives(
     _call: OperatorCall,
 ) -> Result<Json<Vec<KnownArchive>>, ApiError> {
     Ok(Json(
-        api.registry.with_core(|core, _| core.archives()).await?,
+        api.registry
+            .with_core(|core, _| core.views().archives())
+            .await?,
     ))
 }
 
@@ -472,7 +474,7 @@ pub(super) async fn forget_archives(
     _call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
     api.registry
-        .input(|core, at| core.forget_archives(at))
+        .input(|core, at| core.backups().forget_archives(at))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -496,7 +498,7 @@ pub(super) async fn disown(
 ) -> Result<StatusCode, ApiError> {
     let request: DisownRequest = call.json()?;
     api.registry
-        .input(move |core, at| core.disown(at, &request))
+        .input(move |core, at| core.backups().disown(at, &request))
         .await?
         .map_err(ServiceError::Call)?;
     Ok(StatusCode::NO_CONTENT)
@@ -519,7 +521,7 @@ pub(super) async fn success(
 ) -> Result<StatusCode, ApiError> {
     let report = call.json()?;
     api.registry
-        .input(move |core, at| core.backup_succeeded(at, report))
+        .input(move |core, at| core.backups().report_success(at, report))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -149,7 +149,7 @@ pub(super) async fn control(
         stream: api
             .registry
             .of_node(&signed.key)
-            .call(move |core, at| core.open_control(at, signed, after))
+            .call(move |core, at| core.nodes().open_control_stream(at, signed, after))
             .await?,
         registry: api.registry,
         changed,
@@ -192,7 +192,7 @@ pub(super) async fn answers(
     let text = format!("recorded the response to directive {}", answer.number);
     api.registry
         .of_node(&signed.key)
-        .call(move |core, at| core.control_answer(at, signed, answer))
+        .call(move |core, at| core.nodes().answer_directive(at, signed, answer))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(Notice::new("noted", text))))
 }

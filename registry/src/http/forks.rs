@@ -11,7 +11,7 @@ use super::{Accepted, Api, call::OperatorCall};
 async fn change(api: Api, change: ForkChange) -> Accepted {
     let answer = api
         .registry
-        .call(move |core, at| core.change_forks(at, change))
+        .call(move |core, at| core.governance().change_forks(at, change))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

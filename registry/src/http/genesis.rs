@@ -41,7 +41,7 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
     let genesis = api
         .registry
         .for_readers()
-        .with_core(|core, _| core.genesis().cloned())
+        .with_core(|core, _| core.views().genesis().cloned())
         .await?;
     let genesis = genesis.ok_or(RequestFault::NoGenesis)?;
     if genesis.get("alloc").is_some() {

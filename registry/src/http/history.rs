@@ -135,8 +135,9 @@ pub(super) async fn offer(
     let offer: HistoryOffer = call.json()?;
     let (reader, holds, is_managed) = (offer.reader, offer.holds.clone(), call.is_managed);
     let work = api.registry.with_core(move |core, at| {
-        core.genesis().ok_or(RequestFault::NoGenesis)?;
-        core.history_offered(at.now, offer, is_managed)
+        core.views().genesis().ok_or(RequestFault::NoGenesis)?;
+        core.history()
+            .offer(at.now, offer, is_managed)
             .ok_or(RequestFault::Busy)
     });
     let mut work = work.await??;
@@ -233,6 +234,6 @@ pub(super) async fn loss(
     let HistoryLoss { blocks } = call.json()?;
     let accepted = api
         .registry
-        .call(move |core, at| core.accept_history_loss(at, &blocks));
+        .call(move |core, at| core.history().accept_loss(at, &blocks));
     Ok(Json(accepted.await?))
 }

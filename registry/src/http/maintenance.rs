@@ -23,7 +23,7 @@ pub(super) async fn begin(State(api): State<Api>, call: OperatorCall) -> Accepte
     let request: BeginMaintenance = call.json()?;
     let answer = api
         .registry
-        .call(move |core, at| core.begin_maintenance(at, &request))
+        .call(move |core, at| core.admin().begin_maintenance(at, &request))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -45,7 +45,7 @@ pub(super) async fn end(State(api): State<Api>, call: OperatorCall) -> Accepted 
     let request: EndMaintenance = call.json()?;
     let answer = api
         .registry
-        .input(move |core, at| core.end_maintenance(at, &request))
+        .input(move |core, at| core.admin().end_maintenance(at, &request))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

@@ -54,7 +54,7 @@ pub(super) async fn samples(
     Ok(Json(
         api.registry
             .for_readers()
-            .with_core(move |core, at| core.samples(at, query.range, nodes.as_deref()))
+            .with_core(move |core, at| core.views().samples(at, query.range, nodes.as_deref()))
             .await?,
     ))
 }
@@ -77,7 +77,7 @@ pub(super) async fn incidents(
     Ok(Json(
         api.registry
             .for_readers()
-            .with_core(|core, _| core.incidents())
+            .with_core(|core, _| core.views().incidents())
             .await?,
     ))
 }

@@ -80,7 +80,7 @@ pub(super) async fn discover(
     Ok(Json(
         api.registry
             .for_readers()
-            .with_core(|core, at| core.discover(at.now))
+            .with_core(|core, at| core.views().discovery(at.now))
             .await?,
     ))
 }
@@ -108,7 +108,7 @@ pub(super) async fn heartbeat(
     Ok(Json(
         api.registry
             .of_node(&signed.key)
-            .call(move |core, at| core.heartbeat(at, signed, beat))
+            .call(move |core, at| core.nodes().heartbeat(at, signed, beat))
             .await?,
     ))
 }

@@ -51,12 +51,12 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
     let answer = match (request.target_nodes, request.target_observers) {
         (Some(target), None) => {
             api.registry
-                .call(move |core, at| core.scale(at, target))
+                .call(move |core, at| core.admin().scale(at, target))
                 .await?
         }
         (None, Some(requested)) => {
             api.registry
-                .call(move |core, at| core.scale_observers(at, requested))
+                .call(move |core, at| core.admin().scale_observers(at, requested))
                 .await?
         }
         (None, None) => return Err(invalid("target_nodes", FieldFault::Missing)),
@@ -81,7 +81,7 @@ async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: Leaving) 
         StatusCode::ACCEPTED,
         Json(
             api.registry
-                .call(move |core, at| core.leave(at, &id, how))
+                .call(move |core, at| core.admin().leave(at, &id, how))
                 .await?,
         ),
     ))
@@ -114,7 +114,7 @@ pub(super) async fn drain(
     let decided = api
         .registry
         .of_node(&signed.key)
-        .call(move |core, at| core.leave_itself(at, signed, &id))
+        .call(move |core, at| core.nodes().leave(at, signed, &id))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(decided)))
 }
@@ -159,7 +159,7 @@ pub(super) async fn start(
     let label = in_path(id)?;
     let answer = api
         .registry
-        .call(move |core, at| core.start_node(at, &label))
+        .call(move |core, at| core.admin().start_node(at, &label))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -198,7 +198,7 @@ async fn decide(
     let id = in_path(id)?;
     Ok(Json(
         api.registry
-            .call(move |core, at| core.decide(at, &id, standing))
+            .call(move |core, at| core.admin().set_standing(at, &id, standing))
             .await?,
     ))
 }
@@ -279,7 +279,7 @@ pub(super) async fn prune(
     })?;
     let answer = api
         .registry
-        .call(move |core, at| core.prune(at, &id, query.force))
+        .call(move |core, at| core.admin().prune(at, &id, query.force))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -298,7 +298,7 @@ pub(super) async fn tokens(
 ) -> Result<Json<TokensResponse>, ApiError> {
     Ok(Json(
         api.registry
-            .with_core(|core, _| core.tokens_shown())
+            .with_core(|core, _| core.views().tokens())
             .await?,
     ))
 }
@@ -360,7 +360,7 @@ pub(super) async fn revoke_token(
 ) -> Result<StatusCode, ApiError> {
     let id = in_path(id)?;
     api.registry
-        .call(move |core, at| core.revoke_token(at, &id))
+        .call(move |core, at| core.admin().revoke_token(at, &id))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -419,6 +419,9 @@ pub(super) async fn shutdown(
     State(api): State<Api>,
     _call: OperatorCall,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
-    let answer = api.registry.input(|core, at| core.shut_down(at)).await?;
+    let answer = api
+        .registry
+        .input(|core, at| core.admin().shut_down(at))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

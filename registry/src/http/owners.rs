@@ -27,7 +27,7 @@ pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accep
     let change = call.json()?;
     let answer = api
         .registry
-        .call(move |core, at| core.change_owners(at, change))
+        .call(move |core, at| core.governance().change_owners(at, change))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -48,7 +48,7 @@ pub(super) async fn endorse(State(api): State<Api>, call: Call) -> Result<Json<N
     let request = call.json()?;
     Ok(Json(
         api.registry
-            .call(move |core, at| core.endorse(at, request))
+            .call(move |core, at| core.governance().endorse(at, request))
             .await?,
     ))
 }

@@ -25,7 +25,7 @@ pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Ac
     let request = call.json()?;
     let answer = api
         .registry
-        .call(move |core, at| core.set_params(at, request))
+        .call(move |core, at| core.governance().set_params(at, request))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -40,6 +40,9 @@ pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Ac
     )
 )]
 pub(super) async fn cancel_params(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    let answer = api.registry.call(|core, at| core.cancel_params(at)).await?;
+    let answer = api
+        .registry
+        .call(|core, at| core.governance().cancel_params(at))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

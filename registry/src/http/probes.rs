@@ -56,7 +56,7 @@ pub(super) async fn metrics(
     let status = api.registry.status().await?;
     let backups = api
         .registry
-        .with_core(|core, _| core.newest_backups())
+        .with_core(|core, _| core.views().newest_backups())
         .await?;
     let text = api.registry.metrics().text(&status, &backups);
     Ok(([(header::CONTENT_TYPE, OPEN_METRICS)], text))

@@ -27,7 +27,7 @@ pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accep
     })?;
     let answer = api
         .registry
-        .call(move |core, at| core.upgrade(at, &request, release))
+        .call(move |core, at| core.admin().upgrade(at, &request, release))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -35,7 +35,7 @@ pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accep
 async fn change(api: Api, change: UpgradeChange) -> Accepted {
     let answer = api
         .registry
-        .call(move |core, at| core.change_upgrade(at, change))
+        .call(move |core, at| core.admin().change_upgrade(at, change))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

@@ -49,7 +49,7 @@ impl Registry {
             let (core, settings) = (&owned.core, owned.core.settings());
             let chain = core.state().membership.chain();
             let chain = chain.ok_or(CallError::from(Refusal::StillForming))?;
-            let Some((node, urls)) = core.backup_source(&label) else {
+            let Some((node, urls)) = core.views().backup_endpoint(&label) else {
                 return Err(CallError::from(Refusal::NoSuchNode { node: label }).into());
             };
             let mut ticket = SnapshotTicket {
@@ -82,10 +82,14 @@ impl Registry {
         progress: ArchiveProgress,
     ) -> Result<ArchiveReceipt, ServiceError> {
         self.run(move |owned, outside| {
-            let outcome = owned.core.archive_progressed(outside.at(), progress);
+            let outcome = owned
+                .core
+                .backups()
+                .report_archive_progress(outside.at(), progress);
             owned.settle(outside, outcome)?;
             Ok(owned
                 .core
+                .views()
                 .archive_receipt(Hash::sha256(&owned.store.revision().to_le_bytes())))
         })
         .await
@@ -94,7 +98,7 @@ impl Registry {
     /// `POST /backup/failure`.
     pub(crate) async fn backup_failed(&self, state_only: bool, cause: String) {
         tracing::warn!(state_only, cause, "a backup failed");
-        self.note(move |core| core.backup_failed(state_only, cause))
+        self.note(move |core| core.backups().report_failure(state_only, cause))
             .await;
     }
 }

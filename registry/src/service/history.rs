@@ -16,7 +16,7 @@ impl Registry {
     ) -> Result<(Vec<NodeId>, Option<String>), ServiceError> {
         self.with_core(|core, at| {
             let release = core.cluster().upgrades.proven();
-            (core.wanted_readers(at.now), release)
+            (core.history().wanted_readers(at.now), release)
         })
         .await
     }

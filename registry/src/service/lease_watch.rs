@@ -34,7 +34,7 @@ impl Owned {
         let Some(watch) = self.lease_watch.take() else {
             return;
         };
-        match self.core.read_local_lease(watch.named) {
+        match self.core.lease().sync_local(watch.named) {
             Some(wanted) if Some(wanted) != watch.named => {
                 // An error means that the registry is ending.
                 let _ = watch.keeper.send(wanted);

@@ -38,7 +38,7 @@ impl Registry {
             {
                 return Ok(());
             }
-            let outcome = owned.core.admin_called(outside.at(), call);
+            let outcome = owned.core.admin().record_call(outside.at(), call);
             owned.settle(outside, outcome)
         })
         .await
@@ -46,7 +46,9 @@ impl Registry {
 
     /// `POST /nodes/{id}/kill`. Returns the decision, and the instance that the runtime is to kill.
     pub async fn kill(&self, label: NodeId) -> Result<(PlanResponse, Instance), ServiceError> {
-        let killed = self.call(move |core, at| core.kill(at, &label)).await?;
+        let killed = self
+            .call(move |core, at| core.admin().kill(at, &label))
+            .await?;
         self.confirm_writer().await?;
         Ok(killed)
     }
@@ -61,7 +63,7 @@ impl Registry {
             expires_ms: wall_ms() + valid_for_s * 1_000,
             used_by: None,
         };
-        self.call(move |core, at| core.issue_token(at, token))
+        self.call(move |core, at| core.admin().issue_token(at, token))
             .await?;
         Ok(TokenIssued { id })
     }
@@ -70,7 +72,10 @@ impl Registry {
     pub async fn rotate_join_token(&self) -> Result<TokenIssued, ServiceError> {
         let id = TokenId::generate();
         self.run(move |owned, outside| {
-            let outcome = owned.core.rotate_join_token(outside.at(), id.clone());
+            let outcome = owned
+                .core
+                .admin()
+                .rotate_join_token(outside.at(), id.clone());
             owned.settle(outside, outcome)?;
             outside.publish_join_token(&owned.core)?;
             Ok(TokenIssued { id })
@@ -81,7 +86,7 @@ impl Registry {
     /// `POST /recover`. When this answers, the operator's decision is durable.
     pub async fn recover(&self, request: RecoverRequest) -> Result<Notice, ServiceError> {
         let fresh = StartId::generate();
-        self.call(move |core, at| core.grant_recovery(at, &request, fresh))
+        self.call(move |core, at| core.admin().grant_recovery(at, &request, fresh))
             .await
     }
 }

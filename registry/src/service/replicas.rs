@@ -35,7 +35,7 @@ impl Registry {
             loop {
                 let named = owned.store.lease()?;
                 // The guards of each write decide who holds it, so it never lapses.
-                let outcome = owned.core.hold_lease(outside.at(), Now::MAX, named);
+                let outcome = owned.core.lease().hold(outside.at(), Now::MAX, named);
                 match owned.settle(outside, outcome)?? {
                     Some(wanted) if Some(wanted) != named => owned.store.set_lease(wanted)?,
                     _ => return Ok(()),

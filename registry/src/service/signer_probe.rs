@@ -50,7 +50,7 @@ async fn watch(registry: &Registry, command: &SigningCommand) -> Result<(), Serv
     // The largest size that was signed, and the last one that was not, with the time.
     let (mut signed, mut failed) = (0, None::<(usize, Instant)>);
     loop {
-        let needed = registry.with_core(|core, _| core.longest_message());
+        let needed = registry.with_core(|core, _| core.signing().longest_message_size());
         let needed = needed.await?.unwrap_or(0);
         let is_known =
             |(bytes, at): (usize, Instant)| bytes == needed && at.elapsed() < RETRY_INTERVAL;
@@ -74,6 +74,6 @@ async fn watch(registry: &Registry, command: &SigningCommand) -> Result<(), Serv
 
 async fn report(registry: &Registry, refused: Option<(usize, Notice)>) -> Result<(), ServiceError> {
     registry
-        .with_core(move |core, _| core.set_signer_limit(refused))
+        .with_core(move |core, _| core.signing().set_size_limit(refused))
         .await
 }

@@ -45,7 +45,7 @@ impl Registry {
             }
             let notice = fault.map(Notice::from);
             self.run(move |owned, _| {
-                owned.core.set_signing_fault(notice);
+                owned.core.signing().set_fault(notice);
                 Ok(())
             })
             .await?;
@@ -75,7 +75,7 @@ impl Registry {
             let (signable, to) = (directive.signable(), directive.to);
             directive.signature = loop {
                 // Asked again after each refusal, which a change of the form may end.
-                let form = self.run(move |owned, _| Ok(owned.core.directive_form(&to)));
+                let form = self.run(move |owned, _| Ok(owned.core.signing().directive_form(&to)));
                 let message = signable.clone().bytes(form.await?);
                 let place = outside.signing_places.acquire().await;
                 let signature = self.signature(command, &message).await?;
@@ -138,7 +138,8 @@ impl Registry {
     }
 
     async fn chain_id_to_sign(&self) -> Result<u64, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.chain_id())).await
+        self.run(|owned, _| Ok(owned.core.signing().chain_id()))
+            .await
     }
 
     /// Has each record signed that waits for it, until the registry ends.
@@ -160,13 +161,14 @@ impl Registry {
 
     /// Has the record signed that waits for it, if there is one.
     async fn sign_record(&self, command: &SigningCommand) -> Result<(), ServiceError> {
-        let unsigned = self.run(|owned, outside| Ok(owned.core.unsigned(outside.at().now)));
+        let unsigned =
+            self.run(|owned, outside| Ok(owned.core.signing().unsigned_record(outside.at().now)));
         let Some((number, message)) = unsigned.await? else {
             return Ok(());
         };
         match self.signature(command, &message).await? {
             Some(signature) => {
-                self.input(move |core, at| core.put_signature(at, number, signature))
+                self.input(move |core, at| core.signing().add_signature(at, number, signature))
                     .await
             }
             None => self.pause().await,

@@ -172,11 +172,16 @@ async fn an_undelivered_alert_is_a_warning_until_one_is_delivered() {
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
     assert_eq!(warning(&registry, "alerts_undelivered").await, None);
     registry
-        .note(move |core| core.note_delivery(Some("status 500".into())))
+        .note(move |core| {
+            core.monitoring()
+                .set_alert_failure(Some("status 500".into()))
+        })
         .await;
     let shown = warning(&registry, "alerts_undelivered").await.unwrap();
     assert!(shown.contains("status 500"), "{shown}");
-    registry.note(move |core| core.note_delivery(None)).await;
+    registry
+        .note(move |core| core.monitoring().set_alert_failure(None))
+        .await;
     assert_eq!(warning(&registry, "alerts_undelivered").await, None);
 }
 
@@ -187,10 +192,14 @@ async fn outdated_settings_are_a_warning_until_no_node_has_them() {
     assert_eq!(warning(&registry, "stale_settings").await, None);
     let nodes = [10, 2].map(NodeId::numbered);
     let nodes = nodes.to_vec();
-    registry.note(move |core| core.note_stale(nodes)).await;
+    registry
+        .note(move |core| core.monitoring().set_stale_nodes(nodes))
+        .await;
     let shown = warning(&registry, "stale_settings").await.unwrap();
     assert!(shown.contains("node2, node10"), "{shown}");
-    registry.note(move |core| core.note_stale(Vec::new())).await;
+    registry
+        .note(move |core| core.monitoring().set_stale_nodes(Vec::new()))
+        .await;
     assert_eq!(warning(&registry, "stale_settings").await, None);
 }
 
@@ -312,7 +321,7 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
     .await;
     let answer = rig
         .registry
-        .input(|core, at| core.shut_down(at))
+        .input(|core, at| core.admin().shut_down(at))
         .await
         .unwrap();
     // A node in the place of the stopped one may have come up meanwhile.
@@ -422,7 +431,7 @@ async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry
-        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .input(move |core, at| core.runtime().set_capabilities(at, COMPOSE))
         .await
         .unwrap();
     let found = [1, 2, 3, 5].map(|i| given(i, None)).into();
@@ -446,7 +455,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry
-        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .input(move |core, at| core.runtime().set_capabilities(at, COMPOSE))
         .await
         .unwrap();
     let found = (1..=3).map(|i| given(i, None)).collect();
@@ -463,7 +472,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     // Everything was removed while no registry lived, and the file's containers come after it.
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry
-        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .input(move |core, at| core.runtime().set_capabilities(at, COMPOSE))
         .await
         .unwrap();
     registry
@@ -483,7 +492,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     assert_eq!(plan.actions, [Action::Start(NodeId::numbered(2))]);
     let change = Change::Started(given(3, None));
     registry
-        .input(move |core, at| core.changed(at, change))
+        .input(move |core, at| core.runtime().instance_changed(at, change))
         .await
         .unwrap();
     let status = registry.status().await.unwrap();
@@ -495,7 +504,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 2)).unwrap();
     registry
-        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .input(move |core, at| core.runtime().set_capabilities(at, COMPOSE))
         .await
         .unwrap();
     let found = [1, 2].map(|i| {

@@ -13,16 +13,27 @@ mod stops;
 use std::time::Duration;
 
 use axolotl_common::{
-    KeyPair, ProcessId, Versions, VolumeId,
+    KeyPair, Member, ProcessId, Versions, VolumeId,
     genesis::{GenesisTemplate, Timing, chain_config},
-    registry_api::{Role, RuntimeInfo},
+    registry_api::{
+        ControlAnswer, EndorsementRequest, OwnerChange, RegisterRequest, RegisterResponse, Role,
+        RuntimeInfo, StatusResponse,
+    },
 };
 
 use super::*;
-use crate::types::{
-    instance::Origin,
-    rules::Rules,
-    stored::{StoredEpoch, WriteRefusal},
+use crate::{
+    features::history::types::KeptStep,
+    kernel::handlers::streams::Sent,
+    types::{
+        call::{CallError, Signed},
+        instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance, Origin},
+        plan::{Action, SeatChange},
+        refusal::Refusal,
+        rights::Standing,
+        rules::Rules,
+        stored::{StoredEpoch, WriteRefusal},
+    },
 };
 
 pub(crate) const NODES: u8 = 4;
@@ -95,17 +106,18 @@ impl<'a> Life<'a> {
             starts_nodes: true,
             makes_genesis_nodes: true,
         };
-        self.input(|core, at| core.meet_runtime(at, runtime))?;
+        self.input(|core, at| core.runtime().set_capabilities(at, runtime))?;
         let found = machine.clone();
-        let doubles = self.input(|core, at| core.observe(at, found, true))?;
+        let doubles = self.input(|core, at| core.runtime().observe_instances(at, found, true))?;
         assert_eq!(doubles.unwrap(), []);
         loop {
-            let plan = self.input(Core::plan)?;
+            let plan = self.input(|core, at| core.reconciler().plan(at))?;
             if plan.actions.is_empty() {
                 return Some(());
             }
             for action in plan.actions {
-                let Some(Command::Spawn(spec)) = self.input(|core, at| core.begin(at, action))?
+                let Some(Command::Spawn(spec)) =
+                    self.input(|core, at| core.reconciler().start_action(at, action))?
                 else {
                     continue;
                 };
@@ -122,7 +134,7 @@ impl<'a> Life<'a> {
                     origin: Origin::Registry,
                     ended: None,
                 });
-                self.input(|core, at| core.spawned(at, instance))?;
+                self.input(|core, at| core.runtime().spawned(at, instance))?;
             }
         }
     }
@@ -153,7 +165,8 @@ impl<'a> Life<'a> {
             zone: None,
             versions,
         };
-        let answer = self.input(|core, at| core.register(at, signed, Some(&token), &request))?;
+        let answer =
+            self.input(|core, at| core.nodes().register(at, signed, Some(&token), &request))?;
         Some(answer.unwrap())
     }
 }
@@ -177,7 +190,10 @@ fn live(
         let chain = life.core.state().membership.chain().unwrap();
         let mut members = chain.validators.members().to_vec();
         members.rotate_left(1);
-        life.input(|core, at| core.propose(at, members, SeatChange::Renumbered))
+        life.input(|core, at| {
+            core.reconciler()
+                .propose_members(at, members, SeatChange::Renumbered)
+        })
     };
     (whole().is_some(), shown)
 }
@@ -272,12 +288,13 @@ fn a_node_that_ends_before_any_validator_called_is_started_again() {
         token,
         exit: Exit::Crash(Crash::Unseen),
     };
-    life.input(|core, at| core.changed(at, ended)).unwrap();
+    life.input(|core, at| core.runtime().instance_changed(at, ended))
+        .unwrap();
     life.at.now += Duration::from_secs(1);
-    let plan = life.input(Core::plan).unwrap();
+    let plan = life.input(|core, at| core.reconciler().plan(at)).unwrap();
     assert_eq!(plan.actions, [], "on a copy, the living registry is sooner");
     life.at.now += Duration::from_secs(1);
-    let plan = life.input(Core::plan).unwrap();
+    let plan = life.input(|core, at| core.reconciler().plan(at)).unwrap();
     assert_eq!(plan.actions, [Action::Start(node)]);
 }
 
@@ -293,14 +310,16 @@ fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
     let found = machine[0].clone();
     let Instance { node, token, .. } = found.instance.clone();
     let stop = Action::Stop(node.clone());
-    life.input(|core, at| core.begin(at, stop)).unwrap();
+    life.input(|core, at| core.reconciler().start_action(at, stop))
+        .unwrap();
     let ended = Change::Ended {
         node: node.clone(),
         token,
         exit: Exit::Clean,
     };
     for change in [Change::Started(found), ended] {
-        life.input(|core, at| core.changed(at, change)).unwrap();
+        life.input(|core, at| core.runtime().instance_changed(at, change))
+            .unwrap();
     }
     let managed = &life.core.state().fleet.managed()[&node];
     assert!(!managed.is_running());
@@ -378,7 +397,10 @@ fn nodes_are_killed_on_request_on_development_chains_only() {
         life.reconcile(&mut Vec::new()).unwrap();
         let kill = |life: &mut Life<'_>, node| {
             let label = NodeId::numbered(node);
-            match life.input(|core, at| core.kill(at, &label)).unwrap() {
+            match life
+                .input(|core, at| core.admin().kill(at, &label))
+                .unwrap()
+            {
                 Ok((answer, instance)) => {
                     assert_eq!(instance.node, label);
                     answer.code

@@ -49,7 +49,8 @@ impl Settings {
 ///
 /// With the key, everything is signed in the turn that decides it. Without it the core decides as quickly, and gives out
 /// [`Signature::MISSING`]: the caller has that signed before it leaves the process. A record is durable before, so that its number
-/// has one content whatever happens meanwhile; it is sent once [`Core::put_signature`](crate::Core::put_signature) has its signature.
+/// has one content whatever happens meanwhile; it is sent once
+/// [`SigningInputs::add_signature`](crate::SigningInputs::add_signature) has its signature.
 #[derive(Debug)]
 pub enum AuthoritySigner {
     /// The authority key.

@@ -57,7 +57,8 @@ pub struct Rules {
     pub full_copies: Option<usize>,
     /// Zones in which the runtime can start nodes; none where it has no choice.
     pub zones: BTreeSet<Zone>,
-    /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
+    /// Whether a lease decides which of several running registries may act: see
+    /// [`LeaseInputs::hold`](crate::LeaseInputs::hold).
     pub takes_lease: bool,
     /// Who runs the nodes.
     pub platform: Platform,

@@ -230,7 +230,7 @@ impl Term {
                 probed_at: registry.now().saturating_sub(probed.elapsed()),
             };
             registry
-                .note(move |core| core.note_control_plane(control))
+                .note(move |core| core.monitoring().set_control_plane(control))
                 .await;
             self.responsive.send_replace(Instant::now());
             known = members;

@@ -72,7 +72,9 @@ impl World {
             },
         });
         let found = found.collect();
-        self.input(which, false, |core, at| core.observe(at, found, true))?;
+        self.input(which, false, |core, at| {
+            core.runtime().observe_instances(at, found, true)
+        })?;
         Ok(())
     }
 
@@ -94,7 +96,7 @@ impl World {
             && let Some(link) = process.links.remove(&node)
         {
             self.input(which, false, |core, at| {
-                core.close_control(at, &link.stream)
+                core.nodes().close_control_stream(at, &link.stream)
             })?;
         }
         if !is_heard {
@@ -118,7 +120,7 @@ impl World {
         };
         for (_, link) in std::mem::take(&mut process.links) {
             self.input(which, false, |core, at| {
-                core.close_control(at, &link.stream)
+                core.nodes().close_control_stream(at, &link.stream)
             })?;
         }
         self.count("control streams broke");
@@ -156,7 +158,7 @@ impl World {
         let counter = self.counter();
         let signed = Signed { key, counter };
         let registered = self.input(which, false, |core, at| {
-            core.register(at, signed, Some(&token), &request)
+            core.nodes().register(at, signed, Some(&token), &request)
         })?;
         match registered {
             None => return Ok(()),
@@ -171,7 +173,9 @@ impl World {
         }
         let counter = self.counter();
         let signed = Signed { key, counter };
-        let opened = self.input(which, false, |core, at| core.open_control(at, signed, 0))?;
+        let opened = self.input(which, false, |core, at| {
+            core.nodes().open_control_stream(at, signed, 0)
+        })?;
         if let (Some(Ok(stream)), Some(process)) = (opened, self.process(which)) {
             process.has_news = true;
             let link = Link {
@@ -228,7 +232,9 @@ impl World {
         }
         let key = self.nodes[node].key.public();
         let signed = Signed { key, counter };
-        let taken = self.input(which, false, |core, at| core.heartbeat(at, signed, beat))?;
+        let taken = self.input(which, false, |core, at| {
+            core.nodes().heartbeat(at, signed, beat)
+        })?;
         if let Some(Ok(health)) = &taken
             && !self.damage.old_releases.contains(&node)
         {
@@ -318,7 +324,7 @@ impl World {
         let counter = self.counter();
         let signed = Signed { key, counter };
         self.input(which, false, |core, at| {
-            core.register(at, signed, token.as_ref(), &request)
+            core.nodes().register(at, signed, token.as_ref(), &request)
         })?;
         let counter = self.counter();
         let beat = Heartbeat {
@@ -363,7 +369,9 @@ impl World {
             evidence: Vec::new(),
         };
         let signed = Signed { key, counter };
-        self.input(which, false, |core, at| core.heartbeat(at, signed, beat))?;
+        self.input(which, false, |core, at| {
+            core.nodes().heartbeat(at, signed, beat)
+        })?;
         Ok(())
     }
 
@@ -448,7 +456,7 @@ impl World {
         };
         let signed = Signed { key, counter };
         let taken = self.input(to, false, |core, at| {
-            core.control_answer(at, signed, answer)
+            core.nodes().answer_directive(at, signed, answer)
         })?;
         if let Some(Err(why)) = taken {
             self.log(format_args!("registry {} refuses {node}: {why}", to.slot));

@@ -81,7 +81,7 @@ impl World {
     fn change_owners(&mut self, change: OwnerChange) -> Result<(), Violation> {
         let life = self.registries[0].as_ref().unwrap().life;
         self.input(Reply { slot: 0, life }, false, |core, at| {
-            core.change_owners(at, change)
+            core.governance().change_owners(at, change)
         })?
         .unwrap()
         .unwrap();

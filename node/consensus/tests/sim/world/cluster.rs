@@ -73,7 +73,7 @@ impl World {
         let trusted = if is_granted { TRUSTED } else { Duration::ZERO };
         let named = self.machine.named;
         let names = self.input(which, false, |core, at| {
-            core.hold_lease(at, at.now + trusted, named)
+            core.lease().hold(at, at.now + trusted, named)
         })?;
         if let (Some(Ok(names)), Some(process)) = (names, self.process(which)) {
             process.names = names;
@@ -81,10 +81,12 @@ impl World {
         let budget = self.process(which).and_then(|process| {
             let age = Duration::from_micros(now - process.started);
             let counts_on_it = process.core.state().holds_lease(age);
-            counts_on_it.then(|| process.core.budget())
+            counts_on_it.then(|| process.core.views().disruption_budget())
         });
         if let Some(budget) = budget {
-            self.input(which, false, |core, at| core.budget_applied(at, budget))?;
+            self.input(which, false, |core, at| {
+                core.runtime().disruption_budget_applied(at, budget)
+            })?;
         }
         Ok(())
     }

@@ -164,7 +164,7 @@ impl World {
             &mut process.core,
         );
         let mut readers = BTreeSet::new();
-        for label in core.wanted_readers(now) {
+        for label in core.history().wanted_readers(now) {
             let node = number(&label);
             let offer = HistoryOffer {
                 reader: ProcessId([node as u8; 16]),
@@ -172,7 +172,8 @@ impl World {
                 holds: Some(holdings[node].clone()),
             };
             if core
-                .history_offered(now, offer, true)
+                .history()
+                .offer(now, offer, true)
                 .is_some_and(|work| !work.missing.is_empty())
             {
                 readers.insert(node);

@@ -23,7 +23,7 @@ impl World {
             node_timeout_s: 20,
         };
         let begun = self.input(which, false, |core, at| {
-            core.upgrade(at, &request, release.to_owned())
+            core.admin().upgrade(at, &request, release.to_owned())
         })?;
         self.count(match begun {
             Some(Ok(_)) => "upgrade",

@@ -9,7 +9,6 @@ use axolotl_common::{
     registry_api::{Notice, RuntimeInfo},
 };
 use axolotl_registry_core::{
-    Core,
     features::upgrades::types::Upgrade,
     instance::{
         Capabilities, Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec,
@@ -116,11 +115,13 @@ impl World {
                 starts_nodes: true,
                 makes_genesis_nodes: self.machine.is_unattended,
             };
-            self.input(which, false, |core, at| core.meet_runtime(at, runtime))?;
+            self.input(which, false, |core, at| {
+                core.runtime().set_capabilities(at, runtime)
+            })?;
         }
         let is_away = self.is_away(which.slot);
         let fault = is_away.then(no_answer);
-        self.input(which, false, |core, at| core.runtime_fault(at, fault))?;
+        self.input(which, false, |core, at| core.runtime().set_fault(at, fault))?;
         if is_away {
             if let Some(process) = self.process(which) {
                 process.looked = None;
@@ -130,7 +131,7 @@ impl World {
         if looked.is_none_or(|at| self.now - at >= TICK) {
             self.look_at_instances(which, looked.is_none())?;
         }
-        let plan = self.input(which, false, Core::plan)?;
+        let plan = self.input(which, false, |core, at| core.reconciler().plan(at))?;
         if let Some(plan) = &plan {
             self.check_spares(which, plan)?;
         }
@@ -145,8 +146,8 @@ impl World {
         let found: Vec<Found> = nodes.filter_map(|node| self.found(*node)).collect();
         let data = self.chain_data();
         let doubles = self.input(which, false, |core, at| {
-            core.note_data(data);
-            core.observe(at, found, missed)
+            core.runtime().set_nodes_with_data(data);
+            core.runtime().observe_instances(at, found, missed)
         })?;
         self.check_runtime(which)?;
         for double in doubles.map(Result::unwrap).unwrap_or_default() {
@@ -172,7 +173,9 @@ impl World {
             if let Action::Spawn { .. } = action {
                 self.check_runtime(which)?;
             }
-            let command = self.input(which, false, |core, at| core.begin(at, action))?;
+            let command = self.input(which, false, |core, at| {
+                core.reconciler().start_action(at, action)
+            })?;
             if let Some(Some(command)) = &command {
                 if !self.may_call(which) {
                     break;
@@ -211,11 +214,13 @@ impl World {
         match (command, is_done) {
             (Command::Spawn(spec), true) => {
                 let instance = self.spawn(&spec)?;
-                self.input(which, false, |core, at| core.spawned(at, instance))?;
+                self.input(which, false, |core, at| {
+                    core.runtime().spawned(at, instance)
+                })?;
             }
             (Command::Spawn(SpawnSpec { node, .. }), false) => {
                 self.input(which, false, |core, at| {
-                    core.spawn_failed(at, &node, no_answer())
+                    core.runtime().spawn_failed(at, &node, no_answer())
                 })?;
             }
             (Command::Stop(instance), true) => self.stop_instance(&instance),
@@ -225,20 +230,26 @@ impl World {
                     self.stop_instance(&instance);
                 }
                 self.remove(&node)?;
-                self.input(which, false, |core, at| core.removed(at, &node, true))?;
+                self.input(which, false, |core, at| {
+                    core.runtime().removed(at, &node, true)
+                })?;
             }
             (Command::DestroyKey(node), true) => {
                 self.count("key destroyed");
                 self.machine.keyless.insert(number(&node));
-                self.input(which, false, |core, at| core.key_destroyed(at, &node))?;
+                self.input(which, false, |core, at| {
+                    core.runtime().key_destroyed(at, &node)
+                })?;
             }
             (Command::Erase(node), true) => {
                 self.erase(&node);
                 self.machine.retained.remove(&number(&node));
-                self.input(which, false, |core, at| core.erased(at, &node))?;
+                self.input(which, false, |core, at| core.runtime().erased(at, &node))?;
             }
             (Command::DestroyKey(node) | Command::Erase(node), false) => {
-                self.input(which, false, |core, at| core.data_stays(at, &node))?;
+                self.input(which, false, |core, at| {
+                    core.runtime().disposal_failed(at, &node)
+                })?;
             }
             (Command::Stop(_) | Command::Remove { .. }, false) => {}
         }
@@ -515,7 +526,8 @@ impl World {
                     self.machine.reasons += 1;
                     self.machine.is_floor_raised |=
                         delete && self.machine.full_node == Some(at(place));
-                    let left = self.input(which, false, |core, at| core.leave(at, &node, how))?;
+                    let left =
+                        self.input(which, false, |core, at| core.admin().leave(at, &node, how))?;
                     self.count(match left {
                         Some(Ok(_)) => "node left",
                         _ => "leaving refused",
@@ -547,7 +559,7 @@ impl World {
             .map_or(0, |process| process.core.state().membership.target());
         // The write may be durable although the registry dies at it.
         self.machine.reasons += target.saturating_sub(before);
-        let scaled = self.input(which, false, |core, at| core.scale(at, target))?;
+        let scaled = self.input(which, false, |core, at| core.admin().scale(at, target))?;
         if let Some(Ok(_)) = scaled {
             self.count("scaled");
         }

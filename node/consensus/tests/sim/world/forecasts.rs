@@ -13,6 +13,7 @@ impl World {
         let process = self.registries[0].as_ref().expect("the registry runs");
         let deployment = process
             .core
+            .views()
             .deployment(Duration::from_micros(self.now - process.started));
         let forecast = deployment.expect("there is a chain").without(outage);
         self.log(format_args!("{outage:?}: {forecast:?}"));

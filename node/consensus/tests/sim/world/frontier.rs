@@ -93,7 +93,7 @@ impl World {
         let now = self.now;
         let registry = self.process(which)?;
         let uptime = Duration::from_micros(now - registry.started);
-        registry.core.frontier(uptime, signed, request).ok()
+        registry.core.nodes().frontier(uptime, signed, request).ok()
     }
 
     /// Lets a running node ask for the frontier, after a refused registration or heartbeat.
@@ -204,12 +204,12 @@ impl World {
             ..ArchiveProgress::default()
         };
         self.input(which, false, |core, at| {
-            core.archive_progressed(at, progress)
+            core.backups().report_archive_progress(at, progress)
         })?;
 
         let may_write = self
             .process(which)
-            .is_some_and(|p| !p.core.archive_receipt(Hash([0; 32])).old_copy);
+            .is_some_and(|p| !p.core.views().archive_receipt(Hash([0; 32])).old_copy);
         let newest = self.newest_chain();
         // A record reaches the archive with the first block of its epoch.
         if may_write && newest.ahead.is_empty() && newest.frontier().is_beyond(&frontier) {

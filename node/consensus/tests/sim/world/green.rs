@@ -28,7 +28,7 @@ impl World {
         }
         self.green.next_check = self.now + CHECK_INTERVAL;
         let status = self.input(which, false, |core, at| {
-            core.status(at, Vec::new(), Vec::new())
+            core.monitoring().status(at, Vec::new(), Vec::new())
         })?;
         let mut warnings = status.iter().flat_map(|status| &status.warnings);
         if warnings.any(|warning| warning.code == "history_missing") {

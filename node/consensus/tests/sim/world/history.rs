@@ -79,7 +79,8 @@ impl World {
                         life: process.life,
                     };
                     self.input(which, false, |core, at| {
-                        core.propose(at, members, SeatChange::Renumbered)
+                        core.reconciler()
+                            .propose_members(at, members, SeatChange::Renumbered)
                     })?;
                 }
             }
@@ -126,11 +127,11 @@ impl World {
         let label = NodeId::numbered(node as u64 + 1);
 
         let revoked = self.input(which, false, |core, at| {
-            core.decide(at, &label, Standing::Revoked)
+            core.admin().set_standing(at, &label, Standing::Revoked)
         })?;
         if let Some(Ok(_)) = revoked {
             self.input(which, false, |core, at| {
-                core.leave(at, &label, Leaving::Delete)
+                core.admin().leave(at, &label, Leaving::Delete)
             })?;
         }
         Ok(())

@@ -200,7 +200,7 @@ impl World {
             return Ok(());
         }
         let status = self.input(which, false, |core, at| {
-            core.status(at, Vec::new(), Vec::new())
+            core.monitoring().status(at, Vec::new(), Vec::new())
         })?;
         match status.and_then(|status| status.readiness.halted?.advice) {
             None => self.broken("reported", format!("no halt is reported at block {head}")),
@@ -227,7 +227,7 @@ impl World {
         match advice.code.as_str() {
             "start_nodes" => {
                 for node in &nodes {
-                    self.input(which, false, |core, at| core.start_node(at, node))?;
+                    self.input(which, false, |core, at| core.admin().start_node(at, node))?;
                 }
             }
             "restart_nodes" => {
@@ -266,7 +266,7 @@ impl World {
     /// Checks that a failed turn is rolled back without anybody's help.
     fn check_rollback(&mut self, which: Reply) -> Result<(), Violation> {
         let plan = self
-            .input(which, false, axolotl_registry_core::Core::plan)?
+            .input(which, false, |core, at| core.reconciler().plan(at))?
             .unwrap_or_default();
         let upgrade = self
             .process(which)

@@ -83,7 +83,9 @@ impl World {
             }
             Event::Command { which, command } => self.command(which, *command),
             Event::Change { which, change } => {
-                self.input(which, false, |core, at| core.changed(at, *change))?;
+                self.input(which, false, |core, at| {
+                    core.runtime().instance_changed(at, *change)
+                })?;
                 Ok(())
             }
             Event::StateCopied { node, boot, state } if self.is_up(node, boot) => {

@@ -18,7 +18,7 @@ impl World {
             dry_run: false,
         };
         let answer = self.input(which, false, |core, at| {
-            core.begin_maintenance(at, &request)
+            core.admin().begin_maintenance(at, &request)
         })?;
         if let Some(Err(refusal)) = answer {
             return self.broken("progress", format!("no maintenance: {refusal}"));
@@ -36,7 +36,7 @@ impl World {
             return Ok(());
         };
         let status = self.input(which, false, |core, at| {
-            core.status(at, Vec::new(), Vec::new())
+            core.monitoring().status(at, Vec::new(), Vec::new())
         })?;
         let shown = status.and_then(|status| status.maintenance);
         if shown.is_none_or(|shown| shown.phase != MaintenancePhase::Ready) {
@@ -79,7 +79,9 @@ impl World {
             zone,
             dry_run: false,
         };
-        self.input(which, false, |core, at| core.end_maintenance(at, &request))?;
+        self.input(which, false, |core, at| {
+            core.admin().end_maintenance(at, &request)
+        })?;
         Ok(())
     }
 

@@ -2,7 +2,6 @@
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
-    Core,
     instance::{Exit, ManagedRecord},
     plan::Action,
     stored::{Stored, Write},
@@ -37,7 +36,7 @@ impl World {
             }
             Outage::Down => {
                 if let Some(which) = self.first_registry() {
-                    self.input(which, false, Core::shut_down)?;
+                    self.input(which, false, |core, at| core.admin().shut_down(at))?;
                 }
             }
             Outage::Up => self.start_registry(0, 0)?,
@@ -114,7 +113,9 @@ impl World {
                 .machine
                 .is_refusing
                 .then(|| Notice::new("quota", "exceeded"));
-            self.input(which, false, |core, at| core.runtime_checked(at, fault))?;
+            self.input(which, false, |core, at| {
+                core.runtime().preflight_checked(at, fault)
+            })?;
         }
         Ok(())
     }
@@ -125,7 +126,7 @@ impl World {
         if self.machine.is_unattended
             && let Some(process) = self.process(which)
         {
-            self.machine.named = process.core.read_local_lease(named).or(named);
+            self.machine.named = process.core.lease().sync_local(named).or(named);
         }
     }
 

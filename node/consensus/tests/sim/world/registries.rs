@@ -278,7 +278,9 @@ impl World {
         }
         self.keep_local_lease(which);
         self.keep_ballot(which)?;
-        self.input(which, true, Core::recover)?;
+        self.input(which, true, |core, at| {
+            core.reconciler().advance_recovery(at)
+        })?;
         self.check_statements(which)?;
         self.send_directives(which)?;
         self.keep_lease(which)?;
@@ -327,7 +329,7 @@ impl World {
             .collect();
         for (node, link) in links {
             let news = self.input(which, false, |core, at| {
-                core.orders(at, &link.stream, link.sent)
+                core.nodes().poll_directives(at, &link.stream, link.sent)
             })?;
             let Some(Some((orders, sent))) = news else {
                 continue;
@@ -513,7 +515,8 @@ impl World {
         }
         self.count("planned record");
         self.input(which, false, |core, at| {
-            core.propose(at, members, SeatChange::Renumbered)
+            core.reconciler()
+                .propose_members(at, members, SeatChange::Renumbered)
         })?;
         Ok(())
     }
@@ -546,7 +549,7 @@ impl World {
             approvals: Vec::new(),
         };
         let granted = self.input(which, false, |core, at| {
-            core.grant_recovery(at, &request, fresh)
+            core.admin().grant_recovery(at, &request, fresh)
         })?;
         match granted {
             Some(Ok(_)) => self.count(if take_over {

@@ -293,7 +293,7 @@ impl World {
             return Ok(());
         }
         let wanted = self.input(which, false, |core, at| {
-            core.hold_lease(at, Now::MAX, keys.named)
+            core.lease().hold(at, Now::MAX, keys.named)
         })?;
         let wanted = wanted.and_then(Result::unwrap);
         if wanted.is_none() || wanted == keys.named {

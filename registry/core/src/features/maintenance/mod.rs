@@ -8,7 +8,8 @@
 //! | `evacuation` | which seat moves to which spare |
 //! | `view` | the status, and the warnings that a maintenance explains |
 //!
-//! `Operator::maintain` takes the requests, and `Core::review_maintenance` advances the stage. `scaling::spares` starts the spares.
+//! `Operator::maintain` takes the requests, and `ReconcilerInputs::plan` advances the stage.
+//! `scaling::spares` starts the spares.
 //!
 //! The kernel sees only a cordon (`Maintenance::claim`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
 //! seats, and `kernel::planner::cordon` keeps a quorum outside the zone.

@@ -9,14 +9,11 @@ use axolotl_common::{
 };
 
 use crate::{
-    inputs::{
-        Core,
-        tests::{
-            cluster::disk,
-            hand_started::{Site, label},
-            owners::{node as member, owned_settings},
-            *,
-        },
+    inputs::tests::{
+        cluster::disk,
+        hand_started::{Site, label},
+        owners::{node as member, owned_settings},
+        *,
     },
     types::{
         call::CallError,
@@ -48,7 +45,7 @@ fn request(site: &mut Site<'_>, machine: u8, duration_s: u64, dry_run: bool) -> 
         duration_s,
         dry_run,
     };
-    match site.input(|core, at| core.begin_maintenance(at, &request)) {
+    match site.input(|core, at| core.admin().begin_maintenance(at, &request)) {
         Ok(answer) => answer.code,
         Err(CallError::Refused(refusal)) => refusal.code().to_owned(),
         Err(error) => panic!("{error}"),
@@ -65,7 +62,7 @@ fn end(site: &mut Site<'_>, machine: u8) -> String {
         zone,
         dry_run: false,
     };
-    site.input(|core, at| core.end_maintenance(at, &request))
+    site.input(|core, at| core.admin().end_maintenance(at, &request))
         .code
 }
 
@@ -74,10 +71,10 @@ fn settle(site: &mut Site<'_>) -> Vec<&'static str> {
     let mut changes = Vec::new();
     for _ in 0..6 {
         site.pass(5);
-        for action in site.input(Core::plan).actions {
+        for action in site.input(|core, at| core.reconciler().plan(at)).actions {
             if let Action::Propose { members, why } = action {
                 changes.push(why.code());
-                site.input(|core, at| core.propose(at, members, why));
+                site.input(|core, at| core.reconciler().propose_members(at, members, why));
                 site.epoch += 1;
             }
         }
@@ -132,7 +129,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
     }
     site.input(|core, at| {
         control.probed_at = at.now;
-        core.note_control_plane(control);
+        core.monitoring().set_control_plane(control);
         core.wake(at)
     });
 }
@@ -172,7 +169,7 @@ fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
         assert_eq!(phase(&mut site), None);
         assert_eq!(end(&mut site, machine), "no_maintenance");
     }
-    assert!(site.core().incidents().incidents.is_empty());
+    assert!(site.core().views().incidents().incidents.is_empty());
 }
 
 #[test]
@@ -205,7 +202,7 @@ fn heartbeats_from_before_a_request_prove_nothing() {
     site.pass(5);
     assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
     end(&mut site, 3);
-    site.input(Core::plan);
+    site.input(|core, at| core.reconciler().plan(at));
     assert_eq!(waiting(&mut site), "nodes_away");
 }
 
@@ -274,10 +271,13 @@ fn a_machine_that_is_removed_or_wiped_does_not_hold_up_the_end() {
         for (old, new) in [(4, 7), (6, 8)] {
             if is_wiped {
                 site.register(new, old, 3, 1).unwrap();
-                site.input(|core, at| core.decide(at, &label(new), Standing::Approved))
-                    .unwrap();
+                site.input(|core, at| {
+                    core.admin()
+                        .set_standing(at, &label(new), Standing::Approved)
+                })
+                .unwrap();
             } else {
-                site.input(|core, at| core.leave(at, &label(old), Leaving::Delete))
+                site.input(|core, at| core.admin().leave(at, &label(old), Leaving::Delete))
                     .unwrap();
             }
         }
@@ -291,9 +291,9 @@ fn only_a_failure_takes_a_spare_of_the_reserved_zone() {
     let mut disk = disk();
     let mut site = site(&mut disk, &[1, 2, 3, 4, 4]);
     begin(&mut site, 4);
-    site.input(|core, at| core.scale(at, 5)).unwrap();
+    site.input(|core, at| core.admin().scale(at, 5)).unwrap();
     assert!(settle(&mut site).is_empty());
-    let drain = site.input(|core, at| core.leave(at, &label(2), Leaving::Drain));
+    let drain = site.input(|core, at| core.admin().leave(at, &label(2), Leaving::Drain));
     assert!(drain.is_err(), "three validators would need the zone");
     site.running.remove(&2);
     assert_eq!(settle(&mut site), ["replaced"]);
@@ -308,7 +308,7 @@ fn a_lost_quorum_frees_the_reserved_seat() {
     switch(&mut site, 3, false);
     site.running.remove(&1);
     site.pass(20);
-    let waiting = site.input(Core::plan).waiting;
+    let waiting = site.input(|core, at| core.reconciler().plan(at)).waiting;
     let is_replaced =
         |one: &Waiting| matches!(one, Waiting::Replacement { node, .. } if *node == label(4));
     assert!(waiting.iter().any(is_replaced), "{waiting:?}");
@@ -324,8 +324,8 @@ fn seats_move_back_before_the_maintenance_ends() {
     assert_eq!(settle(&mut site), ["evacuated"]);
     end(&mut site, 1);
     site.pass(5);
-    site.input(Core::plan);
-    site.input(Core::plan);
+    site.input(|core, at| core.reconciler().plan(at));
+    site.input(|core, at| core.reconciler().plan(at));
     assert_eq!(waiting(&mut site), "seats_moving");
     assert_eq!(settle(&mut site), ["moved"]);
     assert_eq!(phase(&mut site), None);
@@ -334,8 +334,11 @@ fn seats_move_back_before_the_maintenance_ends() {
 fn endorse(site: &mut Site<'_>, node: u8, owner: u8) {
     let chain = site.core().state().membership.chain().unwrap();
     let signed = Endorsement::new(&chain.document.chain(), &member(node), &key(100 + owner));
-    site.input(|core, at| core.endorse(at, EndorsementRequest::Endorse(signed)))
-        .unwrap();
+    site.input(|core, at| {
+        core.governance()
+            .endorse(at, EndorsementRequest::Endorse(signed))
+    })
+    .unwrap();
 }
 
 #[test]

@@ -58,7 +58,8 @@ impl<'a> Cluster<'a> {
             });
             let beat = serde_json::from_value(beat).unwrap();
             let (key, counter) = (key(i).public(), self.life.at.wall_ms);
-            let answer = self.input(|core, at| core.heartbeat(at, Signed { key, counter }, beat));
+            let answer =
+                self.input(|core, at| core.nodes().heartbeat(at, Signed { key, counter }, beat));
             answer.unwrap();
         }
     }
@@ -75,14 +76,20 @@ impl<'a> Cluster<'a> {
     pub(crate) fn crash_the_last(&mut self) {
         let Instance { node, token, .. } = self.machine[3].instance.clone();
         let exit = Exit::Crash(Crash::Unseen);
-        self.input(|core, at| core.changed(at, Change::Ended { node, token, exit }));
+        self.input(|core, at| {
+            core.runtime()
+                .instance_changed(at, Change::Ended { node, token, exit })
+        });
         let instance = Instance {
             generation: 2,
             token: "restarted".to_owned(),
             ..self.machine[3].instance.clone()
         };
-        self.input(|core, at| core.begin(at, Action::Start(instance.node.clone())));
-        self.input(|core, at| core.spawned(at, instance));
+        self.input(|core, at| {
+            core.reconciler()
+                .start_action(at, Action::Start(instance.node.clone()))
+        });
+        self.input(|core, at| core.runtime().spawned(at, instance));
     }
 
     pub(crate) fn restart_registry(&mut self) {
@@ -90,11 +97,11 @@ impl<'a> Cluster<'a> {
         let stored = self.life.disk.stored.clone();
         let opened = Core::open(stored, settings(), StartId([2; 16]), self.life.at);
         self.life.core = self.life.disk.settle(opened.unwrap()).unwrap();
-        self.life.core.recall(&self.events);
+        self.life.core.restore_from_events(&self.events);
     }
 
     pub(crate) fn incident(&self) -> Incident {
-        let mut incidents = self.life.core.incidents().incidents;
+        let mut incidents = self.life.core.views().incidents().incidents;
         assert_eq!(incidents.len(), 1, "{incidents:#?}");
         incidents.remove(0)
     }

@@ -7,6 +7,7 @@ use super::{
     hand_started::{Site, label},
     *,
 };
+use crate::types::node::Leaving;
 
 /// Four validators, and node5 as a spare.
 fn five(disk: &mut Disk) -> Site<'_> {
@@ -28,14 +29,14 @@ fn a_removed_node_leaves_the_status_and_keeps_its_standing() {
     let mut site = five(&mut disk);
     fail(&mut site, 5);
     assert_eq!(state_of(&mut site, 5), Some(NodeState::Failed));
-    site.input(|core, at| core.leave(at, &label(5), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(5), Leaving::Delete))
         .unwrap();
     assert_eq!(state_of(&mut site, 5), None);
     assert!(
-        site.input(|core, at| core.decide(at, &label(5), Standing::Approved))
+        site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Approved))
             .is_err()
     );
-    site.input(|core, at| core.decide(at, &label(5), Standing::Revoked))
+    site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Revoked))
         .unwrap();
 
     let mut site = site.restart_registry();
@@ -53,7 +54,7 @@ fn a_removed_node_leaves_the_status_and_keeps_its_standing() {
 fn a_removed_validator_is_shown_while_it_has_its_seat() {
     let mut disk = disk();
     let mut site = five(&mut disk);
-    site.input(|core, at| core.leave(at, &label(4), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(4), Leaving::Delete))
         .unwrap();
     fail(&mut site, 4);
     assert_eq!(state_of(&mut site, 4), Some(NodeState::Failed));
@@ -65,7 +66,7 @@ fn a_removed_validator_is_shown_while_it_has_its_seat() {
             .any(|step| step.code == "departure")
     };
     assert!(is_leaving(&mut site), "a restart cancels nothing");
-    site.input(|core, at| core.decide(at, &label(4), Standing::Approved))
+    site.input(|core, at| core.admin().set_standing(at, &label(4), Standing::Approved))
         .unwrap();
     assert!(!is_leaving(&mut site));
 }
@@ -74,9 +75,12 @@ fn a_removed_validator_is_shown_while_it_has_its_seat() {
 fn a_drained_node_is_stopped_and_returns_with_its_next_start() {
     let mut disk = disk();
     let mut site = five(&mut disk);
-    site.input(|core, at| core.leave(at, &label(5), Leaving::Drain))
+    site.input(|core, at| core.admin().leave(at, &label(5), Leaving::Drain))
         .unwrap();
-    site.input(|core, at| core.begin(at, Action::Dismiss(label(5))));
+    site.input(|core, at| {
+        core.reconciler()
+            .start_action(at, Action::Dismiss(label(5)))
+    });
     fail(&mut site, 5);
     assert_eq!(state_of(&mut site, 5), Some(NodeState::Stopped));
     site.register(5, 5, 5, 2).unwrap();
@@ -102,7 +106,8 @@ fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
             Some(NodeState::Failed),
             "a stranger hides no failure"
         );
-        let refused = site.input(|core, at| core.decide(at, &label(5), Standing::Approved));
+        let refused =
+            site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Approved));
         assert_eq!(
             refused.unwrap_err().to_string(),
             Refusal::EarlierKey {
@@ -111,8 +116,11 @@ fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
             }
             .to_string()
         );
-        site.input(|core, at| core.decide(at, &label(later), Standing::Approved))
-            .unwrap();
+        site.input(|core, at| {
+            core.admin()
+                .set_standing(at, &label(later), Standing::Approved)
+        })
+        .unwrap();
         assert_eq!(state_of(&mut site, earlier), None);
     }
 }
@@ -146,7 +154,7 @@ fn finds_place(site: &mut Site<'_>, node: u8, incarnation: u64) -> bool {
 }
 
 fn remove(site: &mut Site<'_>, node: u8) {
-    site.input(|core, at| core.leave(at, &label(node), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(node), Leaving::Delete))
         .unwrap();
 }
 
@@ -184,7 +192,7 @@ fn a_removed_node_does_not_return_by_draining_itself() {
         key: key(6).public(),
         counter: u64::MAX,
     };
-    site.input(|core, at| core.leave_itself(at, signed, &label(6)))
+    site.input(|core, at| core.nodes().leave(at, signed, &label(6)))
         .unwrap();
     assert!(!is_listed(&mut site, 6));
 }

@@ -5,7 +5,6 @@ use axolotl_common::NodeId;
 use super::*;
 use crate::{
     Now,
-    inputs::Core,
     types::{
         plan::{Action, SeatChange},
         stored::Stored,
@@ -28,7 +27,7 @@ fn without_the_lease_nothing_is_started_or_signed() {
     life.reconcile(&mut machine).unwrap();
     assert!(machine.is_empty(), "{machine:?}");
     let hold = |life: &mut Life<'_>, until| {
-        let held = life.input(|core, at| core.hold_lease(at, until, None));
+        let held = life.input(|core, at| core.lease().hold(at, until, None));
         held.unwrap().unwrap();
     };
     let long = Now::from_secs(3_600);
@@ -40,7 +39,7 @@ fn without_the_lease_nothing_is_started_or_signed() {
         assert_eq!(life.register(i).unwrap().genesis, None, "node {i}");
     }
     let codes = |life: &Life<'_>| {
-        let obstacles = life.core.obstacles(life.at.now).into_iter();
+        let obstacles = life.core.views().obstacles(life.at.now).into_iter();
         obstacles.map(|notice| notice.code).collect::<Vec<_>>()
     };
     assert_eq!(codes(&life), ["no_lease"]);
@@ -64,8 +63,8 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
     fifth.node_id = NodeId::numbered(5);
     members.push(fifth);
     let apply = |life: &mut Life<'_>| {
-        let budget = life.core.budget();
-        life.input(|core, at| core.budget_applied(at, budget.clone()))
+        let budget = life.core.views().disruption_budget();
+        life.input(|core, at| core.runtime().disruption_budget_applied(at, budget.clone()))
             .unwrap();
         budget.min_available
     };
@@ -73,7 +72,8 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
         let node = NodeId::numbered(5);
         let (members, why) = (members.clone(), SeatChange::Added { node });
         let action = Action::Propose { members, why };
-        life.input(|core, at| core.begin(at, action)).unwrap();
+        life.input(|core, at| core.reconciler().start_action(at, action))
+            .unwrap();
         let chain = life.core.state().membership.chain().unwrap();
         chain.pending.is_some()
     };
@@ -82,7 +82,7 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
     assert_eq!(apply(&mut life), 4);
     assert!(propose(&mut life));
     assert_eq!(apply(&mut life), 4, "lowered before it is in force");
-    life.input(Core::shut_down).unwrap();
+    life.input(|core, at| core.admin().shut_down(at)).unwrap();
     assert_eq!(apply(&mut life), 0, "the registry itself stops all");
 }
 
@@ -93,7 +93,7 @@ fn what_was_planned_with_the_lease_is_not_signed_without_it() {
     let mut disk = disk();
     let mut life = Life::start_with(&mut disk, 1, settings).unwrap();
     let hold = |life: &mut Life<'_>, until| {
-        let held = life.input(|core, at| core.hold_lease(at, until, None));
+        let held = life.input(|core, at| core.lease().hold(at, until, None));
         held.unwrap().unwrap();
     };
     let long = Now::from_secs(3_600);
@@ -102,8 +102,8 @@ fn what_was_planned_with_the_lease_is_not_signed_without_it() {
     for i in 1..=NODES {
         life.register(i).unwrap();
     }
-    let budget = life.core.budget();
-    life.input(|core, at| core.budget_applied(at, budget))
+    let budget = life.core.views().disruption_budget();
+    life.input(|core, at| core.runtime().disruption_budget_applied(at, budget))
         .unwrap();
     let chain = life.core.state().membership.chain().unwrap();
     let mut members = chain.validators.members().to_vec();
@@ -111,7 +111,8 @@ fn what_was_planned_with_the_lease_is_not_signed_without_it() {
     let propose = |life: &mut Life<'_>| {
         let (members, why) = (members.clone(), SeatChange::Renumbered);
         let action = Action::Propose { members, why };
-        life.input(|core, at| core.begin(at, action)).unwrap();
+        life.input(|core, at| core.reconciler().start_action(at, action))
+            .unwrap();
         let chain = life.core.state().membership.chain().unwrap();
         chain.pending.is_some()
     };

@@ -1,8 +1,10 @@
 //! Old copies: validators that return after they were barred, and a site behind its archive.
 
 use axolotl_common::{
-    Approval, Decision, Frontier, Height, OfflineKeys,
-    registry_api::{ArchiveEnd, Heartbeat},
+    Approval, Decision, Epoch, Frontier, Height, OfflineKeys,
+    registry_api::{
+        ArchiveEnd, ArchiveProgress, DisownRequest, FrontierRequest, FrontierResponse, Heartbeat,
+    },
 };
 use serde_json::json;
 
@@ -12,7 +14,7 @@ use super::{
     owners::{node, owned_settings},
     *,
 };
-use crate::types::refusal::Refused;
+use crate::types::{node::Leaving, refusal::Refused};
 
 const BACK: &str = "former_validator_back";
 /// The timeline of a restore elsewhere.
@@ -34,7 +36,10 @@ fn signed(node: u8, counter: u64) -> Signed {
 fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
     let mut site = Site::start(disk, Rules::for_validators(4), &[1, 2, 3, 4, 5]);
     let members = [1, 2, 3, 5].map(node).to_vec();
-    site.input(|core, at| core.propose(at, members, SeatChange::Renumbered));
+    site.input(|core, at| {
+        core.reconciler()
+            .propose_members(at, members, SeatChange::Renumbered)
+    });
 
     site.running.remove(&4);
     site.epoch = 1;
@@ -44,9 +49,12 @@ fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
 }
 
 fn bar(site: &mut Site<'_>, node: u8) {
-    site.input(|core, at| core.decide(at, &label(node), Standing::Revoked))
-        .unwrap();
-    site.input(|core, at| core.leave(at, &label(node), Leaving::Delete))
+    site.input(|core, at| {
+        core.admin()
+            .set_standing(at, &label(node), Standing::Revoked)
+    })
+    .unwrap();
+    site.input(|core, at| core.admin().leave(at, &label(node), Leaving::Delete))
         .unwrap();
 }
 
@@ -57,7 +65,7 @@ fn beat(site: &mut Site<'_>, signed: Signed, epoch: u64) -> bool {
         "epoch": epoch, "tx_pool_size": 0, "peers": 0, "voting": true,
     });
     let beat: Heartbeat = serde_json::from_value(beat).unwrap();
-    site.input(|core, at| core.heartbeat(at, signed, beat))
+    site.input(|core, at| core.nodes().heartbeat(at, signed, beat))
         .is_ok()
 }
 
@@ -69,7 +77,7 @@ fn ask(site: &mut Site<'_>, signed: Signed) -> Result<FrontierResponse, Refusal>
     };
     site.input(|core, at| Outcome {
         effects: Vec::new(),
-        answer: core.frontier(at.now, signed, request),
+        answer: core.nodes().frontier(at.now, signed, request),
     })
 }
 
@@ -141,7 +149,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
         found: Some(end),
         ..ArchiveProgress::default()
     };
-    site.input(|core, at| core.archive_progressed(at, progress));
+    site.input(|core, at| core.backups().report_archive_progress(at, progress));
     site.pass(5);
 }
 
@@ -174,7 +182,7 @@ fn a_restarted_registry_releases_nobody_before_it_has_read_its_archive() {
         found: Some(serde_json::from_value(json!({ "timeline": 0 })).unwrap()),
         ..ArchiveProgress::default()
     };
-    site.input(|core, at| core.archive_progressed(at, progress));
+    site.input(|core, at| core.backups().report_archive_progress(at, progress));
     assert!(!ask(&mut site, signed(1, FRESH)).unwrap().held);
 }
 
@@ -211,7 +219,7 @@ fn approvals_name_their_purpose(settings: Settings) {
             timeline: LATER,
             approvals,
         };
-        match site.input(|core, at| core.disown(at, &request)) {
+        match site.input(|core, at| core.backups().disown(at, &request)) {
             Ok(()) => assert!(disowns, "{decision:?}"),
             Err(CallError::Refused(Refusal::Recovery(why @ Refused::NotApproved { .. }))) => {
                 assert!(!disowns, "{decision:?}");

@@ -39,12 +39,15 @@ impl<'a> Site<'a> {
             epoch: 0,
             reports: BTreeMap::new(),
         };
-        site.input(|core, at| core.observe(at, Vec::new(), true))
+        site.input(|core, at| core.runtime().observe_instances(at, Vec::new(), true))
             .unwrap();
         for (node, machine) in (1..).zip(machines) {
             site.register(node, node, *machine, 1).unwrap();
-            site.input(|core, at| core.decide(at, &label(node), Standing::Approved))
-                .unwrap();
+            site.input(|core, at| {
+                core.admin()
+                    .set_standing(at, &label(node), Standing::Approved)
+            })
+            .unwrap();
         }
         for node in 1..=machines.len() as u8 {
             site.connect(node);
@@ -84,7 +87,7 @@ impl<'a> Site<'a> {
         let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
         let token = self.core().state().tokens.join_token().cloned();
         let response =
-            self.input(|core, at| core.register(at, signed, token.as_ref(), &request))?;
+            self.input(|core, at| core.nodes().register(at, signed, token.as_ref(), &request))?;
         self.running.insert(node, incarnation);
         Ok(response)
     }
@@ -93,13 +96,13 @@ impl<'a> Site<'a> {
     pub(crate) fn connect(&mut self, node: u8) -> Vec<Directive> {
         let signed = self.signed(node);
         let stream = self
-            .input(|core, at| core.open_control(at, signed, 0))
+            .input(|core, at| core.nodes().open_control_stream(at, signed, 0))
             .unwrap();
         let (orders, _) = self
-            .input(|core, at| core.orders(at, &stream, Sent::default()))
+            .input(|core, at| core.nodes().poll_directives(at, &stream, Sent::default()))
             .unwrap();
         let recovery = RecoveryAnswer {
-            met: self.core().start(),
+            met: self.core().registry_start(),
             ..RecoveryAnswer::default()
         };
         let answer = ControlAnswer {
@@ -109,7 +112,7 @@ impl<'a> Site<'a> {
             recovery: Some(Box::new(recovery)),
         };
         let signed = self.signed(node);
-        self.input(|core, at| core.control_answer(at, signed, answer))
+        self.input(|core, at| core.nodes().answer_directive(at, signed, answer))
             .unwrap();
         orders.into_iter().map(|order| order.directive).collect()
     }
@@ -136,7 +139,8 @@ impl<'a> Site<'a> {
                     beat[name] = value.clone();
                 }
                 self.input(|core, at| {
-                    core.heartbeat(at, signed, serde_json::from_value(beat).unwrap())
+                    core.nodes()
+                        .heartbeat(at, signed, serde_json::from_value(beat).unwrap())
                 })
                 .unwrap();
             }
@@ -144,8 +148,8 @@ impl<'a> Site<'a> {
     }
 
     pub(crate) fn status(&mut self) -> StatusResponse {
-        self.input(Core::recover);
-        self.input(|core, at| core.status(at, Vec::new(), Vec::new()))
+        self.input(|core, at| core.reconciler().advance_recovery(at));
+        self.input(|core, at| core.monitoring().status(at, Vec::new(), Vec::new()))
     }
 
     pub(crate) fn restart_registry(self) -> Self {

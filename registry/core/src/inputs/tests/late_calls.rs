@@ -27,12 +27,14 @@ fn successor<'a>(disk: &'a mut Disk, machine: &[Found]) -> Life<'a> {
 
 /// Returns the instances that are to be stopped after a listing.
 fn list(life: &mut Life<'_>, machine: &[Found]) -> Vec<Instance> {
-    let listed = life.input(|core, at| core.observe(at, machine.to_vec(), true));
+    let listed =
+        life.input(|core, at| core.runtime().observe_instances(at, machine.to_vec(), true));
     listed.unwrap().unwrap()
 }
 
 fn begin(life: &mut Life<'_>, action: Action) -> Option<Command> {
-    life.input(|core, at| core.begin(at, action)).unwrap()
+    life.input(|core, at| core.reconciler().start_action(at, action))
+        .unwrap()
 }
 
 fn node(number: u64) -> NodeId {
@@ -122,7 +124,8 @@ fn a_late_stop_is_no_stop_by_hand() {
         let Instance { node, token, .. } = found.instance.clone();
         let (label, exit) = (node.clone(), Exit::Clean);
         let ended = Change::Ended { node, token, exit };
-        life.input(|core, at| core.changed(at, ended)).unwrap();
+        life.input(|core, at| core.runtime().instance_changed(at, ended))
+            .unwrap();
         let managed = &life.core.state().fleet.managed()[&label];
         assert_eq!(managed.is_wanted(), is_wanted, "{label}");
         assert_eq!(managed.record.stop_ordered, None, "it explains one exit");
@@ -135,7 +138,8 @@ fn an_earlier_generation_is_stopped_and_never_put_on_record() {
     let stale = std::mem::replace(&mut machine[0], instance(1, 7));
     let mut life = successor(&mut disk, &machine);
     let started = Change::Started(stale.clone());
-    life.input(|core, at| core.changed(at, started)).unwrap();
+    life.input(|core, at| core.runtime().instance_changed(at, started))
+        .unwrap();
     // Also while the instance on record is down.
     machine[0] = stale.clone();
     assert_eq!(list(&mut life, &machine), [stale.instance]);
@@ -159,7 +163,7 @@ fn a_removed_node_that_runs_again_is_removed_again_and_its_data_stays_as_decided
         running: Some(instance(5, 1).instance),
     };
     assert_eq!(begin(&mut life, remove(5)), Some(expected));
-    life.input(|core, at| core.removed(at, &node(5), true))
+    life.input(|core, at| core.runtime().removed(at, &node(5), true))
         .unwrap();
     assert!(!disk.stored.managed.contains_key(&node(5)));
     assert_eq!(disk.stored.kept[&node(5)], data);
@@ -185,7 +189,7 @@ fn an_ordered_erasure_is_finished_by_a_successor_and_withdrawn_only_by_its_autho
         let ordered = |life: &Life<'_>| life.disk.stored.kept[&node(5)].ordered;
         assert_eq!(begin(&mut life, erase()).is_some(), is_due, "{data:?}");
         assert_eq!(ordered(&life), is_due.then_some(KeptStep::Erase));
-        life.input(|core, at| core.data_stays(at, &node(5)))
+        life.input(|core, at| core.runtime().disposal_failed(at, &node(5)))
             .unwrap();
         assert_eq!(ordered(&life), after_failure, "{data:?}");
     }

@@ -98,7 +98,7 @@ fn an_endorsement_is_an_owners_and_lasts_until_that_owner_revokes_it() {
         (endorse(6, 102), Some(OwnerRefusal::Revoked)),
     ];
     for (place, (request, expected)) in steps.into_iter().enumerate() {
-        let answer = life.input(|core, at| core.endorse(at, request));
+        let answer = life.input(|core, at| core.governance().endorse(at, request));
         assert_eq!(refusal(answer), expected, "step {place}");
     }
     let restarted = Life::start_with(&mut disk, 2, owned_settings()).unwrap();
@@ -147,11 +147,11 @@ fn a_proposal_that_cannot_take_force_is_not_signed() {
         ),
     ];
     for (change, expected) in table {
-        let answer = life.input(|core, at| core.change_owners(at, change));
+        let answer = life.input(|core, at| core.governance().change_owners(at, change));
         assert_eq!(refusal(answer), Some(expected));
     }
     assert_eq!(
-        refusal(life.input(|core, at| core.scale(at, 5))),
+        refusal(life.input(|core, at| core.admin().scale(at, 5))),
         Some(OwnerRefusal::Owned)
     );
     assert!(disk.stored.records.is_empty());
@@ -161,8 +161,10 @@ fn a_proposal_that_cannot_take_force_is_not_signed() {
 fn a_chain_gets_no_owners_while_its_validators_run_an_earlier_release() {
     let mut disk = empty_disk();
     let mut life = formed(&mut disk, settings());
-    let answer =
-        life.input(|core, at| core.change_owners(at, OwnerChange::Init { owners: founders() }));
+    let answer = life.input(|core, at| {
+        core.governance()
+            .change_owners(at, OwnerChange::Init { owners: founders() })
+    });
     let nodes = (1..=NODES).map(|number| node(number).node_id).collect();
     assert_eq!(refusal(answer), Some(OwnerRefusal::Unsupported { nodes }));
 }

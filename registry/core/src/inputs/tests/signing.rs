@@ -20,9 +20,9 @@ fn sent_first(life: &mut Life<'_>) -> Vec<SignedDirective> {
         key: key(1).public(),
         counter: life.at.wall_ms + 10,
     };
-    let stream = life.input(|core, at| core.open_control(at, signed, 0));
+    let stream = life.input(|core, at| core.nodes().open_control_stream(at, signed, 0));
     let stream = stream.unwrap().unwrap();
-    let sent = life.input(|core, at| core.orders(at, &stream, Sent::after(0)));
+    let sent = life.input(|core, at| core.nodes().poll_directives(at, &stream, Sent::after(0)));
     sent.unwrap().unwrap().0
 }
 
@@ -49,13 +49,16 @@ fn propose(life: &mut Life<'_>) -> (Epoch, Vec<u8>) {
     for i in 1..=NODES {
         life.register(i).unwrap();
     }
-    assert_eq!(life.core.unsigned(life.at.now), None);
+    assert_eq!(life.core.signing().unsigned_record(life.at.now), None);
     let chain = life.core.state().membership.chain().unwrap();
     let mut members = chain.validators.members().to_vec();
     members.rotate_left(1);
-    life.input(|core, at| core.propose(at, members, SeatChange::Renumbered))
-        .unwrap();
-    life.core.unsigned(life.at.now).unwrap()
+    life.input(|core, at| {
+        core.reconciler()
+            .propose_members(at, members, SeatChange::Renumbered)
+    })
+    .unwrap();
+    life.core.signing().unsigned_record(life.at.now).unwrap()
 }
 
 fn disk() -> Disk {
@@ -76,17 +79,20 @@ fn a_record_is_sent_once_it_is_signed_outside() {
 
     // The next process asks for the same signature, and takes no other.
     let mut life = Life::start_with(&mut disk, 2, outside()).unwrap();
-    let waiting = life.core.unsigned(life.at.now);
+    let waiting = life.core.signing().unsigned_record(life.at.now);
     assert_eq!(waiting, Some((number, message.clone())));
     for (signer, is_taken) in [(1, false), (99, true)] {
         let signature = key(signer).sign(&message);
-        life.input(|core, at| core.put_signature(at, number, signature))
+        life.input(|core, at| core.signing().add_signature(at, number, signature))
             .unwrap();
-        assert_eq!(life.core.unsigned(life.at.now).is_none(), is_taken);
+        assert_eq!(
+            life.core.signing().unsigned_record(life.at.now).is_none(),
+            is_taken
+        );
         assert_eq!(names_a_record(&sent_first(&mut life)), is_taken);
     }
-    let life = Life::start_with(&mut disk, 3, outside()).unwrap();
-    assert_eq!(life.core.unsigned(life.at.now), None);
+    let mut life = Life::start_with(&mut disk, 3, outside()).unwrap();
+    assert_eq!(life.core.signing().unsigned_record(life.at.now), None);
 }
 
 #[test]
@@ -96,7 +102,7 @@ fn a_record_that_is_signed_too_late_is_void() {
     let (number, message) = propose(&mut life);
     life.at.now += Duration::from_secs(60);
     let signature = key(99).sign(&message);
-    life.input(|core, at| core.put_signature(at, number, signature))
+    life.input(|core, at| core.signing().add_signature(at, number, signature))
         .unwrap();
     assert!(!names_a_record(&sent_first(&mut life)));
     assert_eq!(disk.stored.epoch.pending, None);

@@ -8,17 +8,23 @@ use crate::kernel::fleet::EXIT_TIMEOUT;
 
 fn signal(cluster: &mut Cluster<'_>, index: usize) {
     let Instance { node, token, .. } = cluster.machine[index].instance.clone();
-    cluster.input(|core, at| core.changed(at, Change::Signalled { node, token }));
+    cluster.input(|core, at| {
+        core.runtime()
+            .instance_changed(at, Change::Signalled { node, token })
+    });
 }
 
 fn exit(cluster: &mut Cluster<'_>, index: usize) {
     let Instance { node, token, .. } = cluster.machine[index].instance.clone();
     let exit = Exit::Clean;
-    cluster.input(|core, at| core.changed(at, Change::Ended { node, token, exit }));
+    cluster.input(|core, at| {
+        core.runtime()
+            .instance_changed(at, Change::Ended { node, token, exit })
+    });
 }
 
 fn plans_a_spawn(cluster: &mut Cluster<'_>) -> bool {
-    let actions = cluster.input(Core::plan).actions;
+    let actions = cluster.input(|core, at| core.reconciler().plan(at)).actions;
     actions
         .iter()
         .any(|action| matches!(action, Action::Spawn { .. }))
@@ -74,7 +80,7 @@ fn the_last_validator_of_a_slow_start_is_waited_for() {
     }
     for index in 0..3 {
         let found = cluster.machine[index].clone();
-        cluster.input(|core, at| core.changed(at, Change::Started(found)));
+        cluster.input(|core, at| core.runtime().instance_changed(at, Change::Started(found)));
     }
     for seconds in [5, 10, 15, 20] {
         cluster.without_the_last(None);

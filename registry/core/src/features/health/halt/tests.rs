@@ -115,7 +115,7 @@ fn the_machine_that_speaks_is_not_called_off() {
             replicas,
             ..ControlPlane::default()
         };
-        site.core().note_control_plane(control);
+        site.core().monitoring().set_control_plane(control);
         site.running.retain(|node, _| *node == 3);
         assert_eq!(
             advice(&after_a_minute(site)).field("zones"),

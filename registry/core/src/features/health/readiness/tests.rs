@@ -11,12 +11,9 @@ use proptest::prelude::*;
 
 use crate::{
     Now,
-    inputs::{
-        Core,
-        tests::{
-            cluster::disk,
-            hand_started::{Site, label},
-        },
+    inputs::tests::{
+        cluster::disk,
+        hand_started::{Site, label},
     },
     types::{
         plan::{Action, SeatChange},
@@ -131,7 +128,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
                 MemberHealth::Up
             },
         };
-        site.core().note_control_plane(ControlPlane {
+        site.core().monitoring().set_control_plane(ControlPlane {
             replicas: replicas
                 .iter()
                 .map(|machine| ReplicaStatus {
@@ -160,9 +157,12 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
 fn a_registry_that_would_not_act_promises_no_recovery() {
     type Fault = fn(&mut Site<'_>);
     let table: [(Fault, &str); 2] = [
-        (|site| drop(site.input(Core::shut_down)), "shut_down"),
         (
-            |site| site.core().set_signing_fault(Some(Notice::default())),
+            |site| drop(site.input(|core, at| core.admin().shut_down(at))),
+            "shut_down",
+        ),
+        (
+            |site| site.core().signing().set_fault(Some(Notice::default())),
             "signer_down",
         ),
     ];
@@ -213,7 +213,7 @@ fn a_hand_started_spare_takes_a_seat_from_the_fullest_machine() {
             &[1, 2, 3, 1, 4],
         );
         let (node, by) = (label(4), label(5));
-        let actions = site.input(Core::plan).actions;
+        let actions = site.input(|core, at| core.reconciler().plan(at)).actions;
         assert!(
             matches!(&actions[..], [Action::Propose { why, .. }] if *why == SeatChange::Moved { node, by }),
             "{actions:?}"

@@ -73,7 +73,7 @@ fn a_stall_before_the_detection_counts_and_an_idle_chain_has_none() {
         let mut cluster = Cluster::start(&mut disk);
         cluster.everybody(None);
         cluster.without_the_last(wait);
-        assert_eq!(cluster.life.core.incidents().incidents, []);
+        assert_eq!(cluster.life.core.views().incidents().incidents, []);
         (0..3).for_each(|_| cluster.without_the_last(None));
         assert_eq!(cluster.incident().impact, impact(wait, false));
         (0..2).for_each(|_| cluster.everybody(None));
@@ -111,7 +111,7 @@ fn heartbeats_become_samples() {
     (0..2).for_each(|_| cluster.everybody(Some(700)));
     (0..4).for_each(|_| cluster.without_the_last(None));
     let Life { core, at, .. } = &cluster.life;
-    let samples = core.samples(*at, SampleRange::TenMinutes, None);
+    let samples = core.views().samples(*at, SampleRange::TenMinutes, None);
     // The crash lies between two samples, and shows nevertheless.
     assert_eq!(samples.chain.voting[2..4], [Some(4), Some(3)]);
     assert_eq!(samples.chain.longest_wait_ms[2..4], [Some(40), Some(700)]);
@@ -128,7 +128,7 @@ fn a_registry_that_hears_nobody_blames_nobody() {
     let failed = cluster.events.iter().filter(|event| event.code == "failed");
     assert_eq!(failed.count(), usize::from(NODES));
     cluster.everybody(None);
-    assert_eq!(cluster.life.core.incidents().incidents, []);
+    assert_eq!(cluster.life.core.views().incidents().incidents, []);
 }
 
 #[test]

@@ -164,14 +164,14 @@ impl Network {
             starts_nodes: true,
             makes_genesis_nodes: true,
         };
-        self.input(|core, at| core.meet_runtime(at, runtime));
+        self.input(|core, at| core.runtime().set_capabilities(at, runtime));
         let found = self.processes.values().map(|process| Found {
             instance: process.instance.clone(),
             origin: Origin::Registry,
             ended: None,
         });
         let found: Vec<Found> = found.collect();
-        let doubles = self.input(|core, at| core.observe(at, found, true));
+        let doubles = self.input(|core, at| core.runtime().observe_instances(at, found, true));
         assert_eq!(doubles.unwrap(), []);
     }
 
@@ -207,7 +207,7 @@ impl Network {
     }
 
     pub(super) fn status(&mut self) -> StatusResponse {
-        self.input(|core, at| core.status(at, Vec::new(), Vec::new()))
+        self.input(|core, at| core.monitoring().status(at, Vec::new(), Vec::new()))
     }
 
     pub(super) fn upgrade(&mut self, release: &str, allow_stop: bool) -> Result<String, CallError> {
@@ -218,7 +218,7 @@ impl Network {
             node_timeout_s: TIMEOUT_S,
         };
         let release = release.to_owned();
-        let answer = self.input(|core, at| core.upgrade(at, &request, release));
+        let answer = self.input(|core, at| core.admin().upgrade(at, &request, release));
         answer.map(|answer| answer.code)
     }
 
@@ -229,7 +229,7 @@ impl Network {
             release,
             is_current,
         };
-        self.input(|core, at| core.release_declared(at, setting));
+        self.input(|core, at| core.runtime().declare_release(at, setting));
     }
 
     /// Returns the release with which the runtime would start a new node.
@@ -238,7 +238,7 @@ impl Network {
     }
 
     pub(super) fn change(&mut self, change: UpgradeChange) -> Result<String, CallError> {
-        let answer = self.input(|core, at| core.change_upgrade(at, change));
+        let answer = self.input(|core, at| core.admin().change_upgrade(at, change));
         answer.map(|answer| answer.code)
     }
 
@@ -248,13 +248,14 @@ impl Network {
             fork: NEXT_FORK,
             height: Height(height),
         });
-        let answer = self.input(|core, at| core.change_forks(at, change));
+        let answer = self.input(|core, at| core.governance().change_forks(at, change));
         answer.map(|answer| answer.code)
     }
 
     /// Cancels the activation that is to come, and returns the height from which on no block may carry the record.
     pub(super) fn cancel(&mut self) -> Option<Height> {
-        let cancelled = self.input(|core, at| core.change_forks(at, ForkChange::Cancel));
+        let cancelled =
+            self.input(|core, at| core.governance().change_forks(at, ForkChange::Cancel));
         assert_eq!(cancelled.unwrap().code, "epoch_signed");
         let chain = self.core.state().membership.chain().unwrap();
         chain.pending.as_ref().unwrap().record.expiry_height
@@ -269,8 +270,8 @@ impl Network {
         let request = serde_json::json!({ "values": { "gas_limit": gas }, "height": height });
         let request = serde_json::from_value(request).unwrap();
         let answer = self.input(|core, at| match gas {
-            Some(_) => core.set_params(at, request),
-            None => core.cancel_params(at),
+            Some(_) => core.governance().set_params(at, request),
+            None => core.governance().cancel_params(at),
         });
         answer.map(|answer| answer.code)
     }
@@ -278,7 +279,7 @@ impl Network {
     pub(super) fn fix_base_fee(&mut self) -> Result<String, CallError> {
         let request =
             serde_json::from_str(r#"{ "values": { "max_base_fee_multiple": 1 } }"#).unwrap();
-        self.input(|core, at| core.set_params(at, request))
+        self.input(|core, at| core.governance().set_params(at, request))
             .map(|answer| answer.code)
     }
 
@@ -311,7 +312,7 @@ impl Network {
             }
             self.pass();
         }
-        let plan = self.input(Core::plan);
+        let plan = self.input(|core, at| core.reconciler().plan(at));
         let upgrade = self.core.cluster().upgrades.last();
         panic!(
             "after {steps} steps: {upgrade:?}, {plan:?}, {:?}",
@@ -341,9 +342,10 @@ impl Network {
 
     /// Does what the plan asks for.
     pub(super) fn act(&mut self) {
-        let plan = self.input(Core::plan);
+        let plan = self.input(|core, at| core.reconciler().plan(at));
         for action in plan.actions {
-            if let Some(command) = self.input(|core, at| core.begin(at, action)) {
+            if let Some(command) = self.input(|core, at| core.reconciler().start_action(at, action))
+            {
                 self.perform(command);
             }
         }
@@ -394,7 +396,8 @@ impl Network {
             counter: self.counter,
         };
         let token = TokenId::Instance(NodeId::numbered(node));
-        let registered = self.input(|core, at| core.register(at, signed, Some(&token), &request));
+        let registered =
+            self.input(|core, at| core.nodes().register(at, signed, Some(&token), &request));
         registered.unwrap();
     }
 
@@ -459,7 +462,7 @@ serde_json::from_value(found).unwrap()
             key: key(node),
             counter: self.counter,
         };
-        let taken = self.input(|core, at| core.heartbeat(at, signed, beat));
+        let taken = self.input(|core, at| core.nodes().heartbeat(at, signed, beat));
         taken.unwrap();
     }
 
@@ -499,7 +502,7 @@ serde_json::from_value(found).unwrap()
         self.restarts.push((spec.number, spec.release.clone()));
         if spec.release.as_deref() == Some("missing") {
             let fault = Notice::new("engine_no_image", "there is no such image".to_owned());
-            self.input(|core, at| core.spawn_failed(at, &spec.node, fault));
+            self.input(|core, at| core.runtime().spawn_failed(at, &spec.node, fault));
             return;
         }
         let process = Process {
@@ -509,7 +512,7 @@ serde_json::from_value(found).unwrap()
             is_registered: false,
         };
         self.processes.insert(spec.number, process);
-        self.input(|core, at| core.spawned(at, instance));
+        self.input(|core, at| core.runtime().spawned(at, instance));
         if spec.release.as_deref() == Some("crashes") {
             self.crash(spec.number);
         }
@@ -529,7 +532,7 @@ serde_json::from_value(found).unwrap()
         if let Some(process) = self.processes.remove(&node) {
             let Instance { node, token, .. } = process.instance;
             let change = Change::Ended { node, token, exit };
-            self.input(|core, at| core.changed(at, change));
+            self.input(|core, at| core.runtime().instance_changed(at, change));
         }
     }
 }

@@ -1,0 +1,66 @@
+//! Backups and archives: what the archiver reports, and what operators decide about archives.
+
+use axolotl_common::registry_api::{ArchiveProgress, BackupSuccess, DisownRequest};
+
+use super::Core;
+use crate::{
+    features::backups,
+    kernel::{frontier, witnesses::archives::Archives},
+    types::{
+        call::CallError,
+        effect::{Moment, Outcome},
+        refusal::Refusal,
+    },
+};
+
+/// The calls about backups and archives. [`Core::backups`] returns this handle.
+#[derive(Debug)]
+pub struct BackupInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl BackupInputs<'_> {
+    /// `POST /backup/success`.
+    pub fn report_success(&mut self, at: Moment, report: BackupSuccess) -> Outcome<()> {
+        self.core
+            .turn(at, |core, out| core.cluster.backups.succeeded(report, out))
+    }
+
+    /// `POST /backup/failure`.
+    pub fn report_failure(&mut self, state_only: bool, cause: String) {
+        // A shutdown interrupts a running snapshot, which is no failure of the backup.
+        if !self.core.cluster.kernel.fleet.is_shut_down() {
+            self.core.cluster.backups.failed(state_only, cause);
+        }
+    }
+
+    /// `POST /backup/progress`. Before the genesis there is nothing to lag behind.
+    pub fn report_archive_progress(
+        &mut self,
+        at: Moment,
+        progress: ArchiveProgress,
+    ) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            backups::note_progress(&mut core.cluster, progress, out);
+        })
+    }
+
+    /// `POST /backup/disown`.
+    pub fn disown(
+        &mut self,
+        at: Moment,
+        request: &DisownRequest,
+    ) -> Outcome<Result<(), CallError>> {
+        self.core.turn(at, |core, _| {
+            Ok(frontier::disown(&mut core.cluster.kernel, request).map_err(Refusal::Recovery)?)
+        })
+    }
+
+    /// `DELETE /backup/archives`.
+    pub fn forget_archives(&mut self, at: Moment) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            core.cluster.kernel.archives = Archives::default();
+            core.cluster.backups.forget_archives(out);
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! Changes of the chain's forks, parameters and owners, and the owners' endorsements.
+
+use axolotl_common::{
+    ForkChange,
+    params::ParamsRequest,
+    registry_api::{EndorsementRequest, Notice, OwnerChange, PlanResponse},
+};
+
+use super::Core;
+use crate::{
+    kernel::handlers::{endorsing, proposals::Proposer},
+    types::{
+        call::CallError,
+        effect::{Moment, Outcome},
+        occurrence::Occurrence,
+        refusal::Refusal,
+    },
+};
+
+/// The changes of forks, parameters and owners. [`Core::governance`] returns this handle.
+#[derive(Debug)]
+pub struct GovernanceInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl GovernanceInputs<'_> {
+    /// `POST /forks` and `DELETE /forks`: signs a record that activates a fork of Ethereum, or
+    /// cancels that.
+    pub fn change_forks(
+        &mut self,
+        at: Moment,
+        change: ForkChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.propose_with(at, |proposer| proposer.change_forks(change))
+    }
+
+    /// `POST /params`: signs a record with new parameters.
+    pub fn set_params(
+        &mut self,
+        at: Moment,
+        request: ParamsRequest,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.propose_with(at, |proposer| proposer.set_params(request))
+    }
+
+    /// `DELETE /params`: signs a record that withdraws the record that waits for a block, or else
+    /// cancels the scheduled change.
+    pub fn cancel_params(&mut self, at: Moment) -> Outcome<Result<PlanResponse, CallError>> {
+        self.propose_with(at, |proposer| proposer.cancel_params())
+    }
+
+    /// `POST /owners`: signs a record that changes the owners, once they approve it.
+    pub fn change_owners(
+        &mut self,
+        at: Moment,
+        change: OwnerChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.propose_with(at, |proposer| proposer.change_owners(change))
+    }
+
+    /// `POST /endorsements`.
+    pub fn endorse(
+        &mut self,
+        at: Moment,
+        request: EndorsementRequest,
+    ) -> Outcome<Result<Notice, CallError>> {
+        self.core.turn(at, |core, out| {
+            Ok(endorsing::submit(&mut core.cluster.kernel, request, out)?)
+        })
+    }
+
+    /// Lets `sign` propose a record, unless this registry must not act.
+    fn propose_with(
+        &mut self,
+        at: Moment,
+        sign: impl FnOnce(&mut Proposer<'_>) -> Result<Occurrence, Refusal>,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.core.turn(at, |core, out| {
+            if !core.may_act(at.now) {
+                return Err(Refusal::ValidatorsChange.into());
+            }
+
+            let decided = sign(&mut Proposer {
+                state: &mut core.cluster.kernel,
+                settings: &core.settings,
+                out,
+            })?;
+            Ok(core.operator(out).plan_response(&decided))
+        })
+    }
+}

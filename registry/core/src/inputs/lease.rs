@@ -1,0 +1,63 @@
+//! The lease, which decides which of several running registries may act.
+
+use axolotl_common::recovery::Ballot;
+
+use super::Core;
+use crate::{
+    Now,
+    kernel::observe::fences,
+    types::{
+        call::CallError,
+        effect::{Effect, Moment, Outcome},
+    },
+};
+
+/// The renewals of the lease. [`Core::lease`] returns this handle.
+#[derive(Debug)]
+pub struct LeaseInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl LeaseInputs<'_> {
+    /// Records that this start of the registry holds the lease until `until`, after which the lease
+    /// is lost. `named` is the ballot that the lease names. Returns the ballot that the next
+    /// renewal should name.
+    ///
+    /// `until` counts from before the renewal was sent, so that a late answer does not extend the
+    /// lease.
+    pub fn hold(
+        &mut self,
+        at: Moment,
+        until: Now,
+        named: Option<Ballot>,
+    ) -> Outcome<Result<Option<Ballot>, CallError>> {
+        self.core.turn(at, |core, out| {
+            let was_lapsed = core.cluster.kernel.lapsed(at.now).is_some();
+            core.cluster.kernel.leased_until = until;
+            if core.cluster.kernel.lapsed(at.now).is_some() {
+                return Ok(None);
+            }
+
+            if was_lapsed {
+                out.push(Effect::Replan);
+                // Nodes may have registered while the lease had lapsed.
+                core.registrar(out).form_if_ready()?;
+            }
+
+            let chain = core.cluster.kernel.membership.chain();
+            let validators = chain.map(|chain| &chain.validators);
+            Ok(core.recovery.read_lease(validators, named))
+        })
+    }
+
+    /// Records the ballot that the lease of a single machine names, and returns the ballot that it
+    /// should name. From the first call on, a ballot sends no directive before the lease names it.
+    pub fn sync_local(&mut self, named: Option<Ballot>) -> Option<Ballot> {
+        let state = &self.core.cluster.kernel;
+        let validators = state.membership.chain().map(|chain| &chain.validators);
+        let runs_all_validators = fences::runs_all_validators(state);
+        self.core
+            .recovery
+            .read_local_lease(validators, named, runs_all_validators)
+    }
+}

@@ -1,0 +1,97 @@
+//! `GET /status`, and what the shell observes about the registry's own deployment.
+//!
+//! The status is an input and not one of the [views](super::views): it reviews halts and computes a
+//! plan, so it takes a turn and can have effects.
+
+use axolotl_common::{
+    NodeId,
+    registry_api::{Event, StatusResponse},
+};
+
+use super::Core;
+use crate::{
+    Now,
+    kernel::handlers::halts,
+    types::{
+        effect::{Moment, Outcome},
+        replicas::ControlPlane,
+    },
+    views::{overview::StatusAssembler, warnings::WarningSources},
+};
+
+/// The status, and the observations of the shell that it shows. [`Core::monitoring`] returns this
+/// handle.
+#[derive(Debug)]
+pub struct MonitoringInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl MonitoringInputs<'_> {
+    /// `GET /status`. The caller passes the newest `decisions` and `steps` of recoveries from the
+    /// store, newest first.
+    pub fn status(
+        &mut self,
+        at: Moment,
+        decisions: Vec<Event>,
+        steps: Vec<Event>,
+    ) -> Outcome<StatusResponse> {
+        self.core.turn(at, |core, out| {
+            halts::review(&mut core.cluster.kernel, out);
+
+            let warnings = warning_sources(core, at).warnings();
+            let plan = core.current_plan(at.now);
+            status_assembler(core, at.now).assemble(warnings, &plan, decisions, steps)
+        })
+    }
+
+    /// Records the replicas of the registry and the members of their store.
+    pub fn set_control_plane(&mut self, mut control: ControlPlane) {
+        control
+            .replicas
+            .sort_by(|one, other| one.url.cmp(&other.url));
+        self.core.reports.control = control;
+    }
+
+    /// Records the running nodes that were started with other settings than the current ones.
+    pub fn set_stale_nodes(&mut self, mut nodes: Vec<NodeId>) {
+        nodes.sort_by_key(|node| (node.number(), node.clone()));
+        self.core.reports.stale_nodes = nodes;
+    }
+
+    /// Records why the last alert was not delivered; `None` when it was delivered.
+    pub fn set_alert_failure(&mut self, failure: Option<String>) {
+        self.core.reports.delivery_failure = failure;
+    }
+
+    /// Records the size in bytes of the registry's backup in its cluster.
+    pub fn set_registry_backup_size(&mut self, bytes: usize) {
+        self.core.backup_bytes = bytes;
+    }
+}
+
+fn warning_sources(core: &Core, at: Moment) -> WarningSources<'_> {
+    WarningSources {
+        cluster: &core.cluster,
+        recovery: &core.recovery,
+        reports: &core.reports,
+        obstacles: core.views().obstacles(at.now),
+        backup_bytes: core.backup_bytes,
+        unexpanded: &core.unexpanded,
+        at,
+    }
+}
+
+fn status_assembler(core: &Core, now: Now) -> StatusAssembler<'_> {
+    let views = core.views();
+    let reservation = core.cluster.maintenance.reservation();
+
+    StatusAssembler {
+        cluster: &core.cluster,
+        recovery: &core.recovery,
+        control: &core.reports.control,
+        authority_key: core.authority_key(),
+        deployment: views.deployment(now),
+        zone_check: reservation.and_then(|_| views.zone_check(now)),
+        now,
+    }
+}

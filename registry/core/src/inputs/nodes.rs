@@ -1,0 +1,184 @@
+//! Calls of nodes: registration, heartbeats and the control stream.
+
+use axolotl_common::{
+    NodeId,
+    registry_api::{
+        ConsensusFailure, ControlAnswer, FrontierRequest, FrontierResponse, HealthResponse,
+        Heartbeat, Notice, PlanResponse, RegisterRequest, RegisterResponse, SignedDirective,
+    },
+    tokens::TokenId,
+};
+
+use super::Core;
+use crate::{
+    Now,
+    features::history::{self, restoration},
+    kernel::handlers::{
+        refused,
+        streams::{ControlStream, Sent},
+    },
+    types::{
+        call::{CallError, Signed},
+        effect::{Moment, Outcome},
+        node::Leaving,
+        refusal::Refusal,
+    },
+};
+
+/// The calls of nodes. [`Core::nodes`] returns this handle.
+#[derive(Debug)]
+pub struct NodeInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl NodeInputs<'_> {
+    /// `POST /register`. `token` names the token that the signer has proven to have.
+    pub fn register(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        token: Option<&TokenId>,
+        request: &RegisterRequest,
+    ) -> Outcome<Result<RegisterResponse, CallError>> {
+        self.core.turn(at, |core, out| {
+            let answer = core.registrar(out).register(signed, token, request);
+            let state = &mut core.cluster.kernel;
+            refused::note_outcome(state, at.now, signed, request.epoch, answer.as_ref().err());
+            answer
+        })
+    }
+
+    /// `POST /health`.
+    pub fn heartbeat(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        beat: Heartbeat,
+    ) -> Outcome<Result<HealthResponse, CallError>> {
+        self.core.turn(at, |core, out| {
+            let epoch = Some(beat.epoch);
+            let answer = core.registrar(out).heartbeat(signed, beat);
+
+            let state = &mut core.cluster.kernel;
+            refused::note_outcome(state, at.now, signed, epoch, answer.as_ref().err());
+
+            let mut health = answer?;
+            core.monitor.heard(&core.cluster.kernel, &signed.key, at);
+
+            health.readers = restoration::heard(&mut core.cluster, &signed.key, out);
+            history::review(
+                &mut core.cluster.kernel,
+                &core.recovery,
+                &signed.key,
+                &health.readers,
+                out,
+            );
+            Ok(health)
+        })
+    }
+
+    /// `GET /health`: returns the known state of a node. The call counts as a heartbeat if the node
+    /// signed it.
+    pub fn poll_health(
+        &mut self,
+        at: Moment,
+        signed: Option<Signed>,
+        label: &NodeId,
+    ) -> Outcome<Result<HealthResponse, CallError>> {
+        self.core.turn(at, |core, out| {
+            core.registrar(out).bare_heartbeat(signed, label)
+        })
+    }
+
+    /// `POST /frontier`. The signature need not be recent.
+    ///
+    /// # Errors
+    /// When the key has never had a seat, or asks too often.
+    pub fn frontier(
+        &mut self,
+        now: Now,
+        signed: Signed,
+        request: FrontierRequest,
+    ) -> Result<FrontierResponse, Refusal> {
+        let state = &mut self.core.cluster.kernel;
+        refused::show_frontier(state, &self.core.settings, now, signed, request)
+    }
+
+    /// `POST /consensus-failure`: returns the registry's reaction. `signed` is `None` when an
+    /// operator reports the failure.
+    pub fn report_consensus_failure(
+        &mut self,
+        at: Moment,
+        signed: Option<Signed>,
+        report: &ConsensusFailure,
+    ) -> Outcome<Result<Notice, CallError>> {
+        self.core
+            .turn(at, |core, out| core.healing(out).failure(signed, report))
+    }
+
+    /// Drains a node at its own request: it leaves the validators and is stopped, and its data is
+    /// kept.
+    pub fn leave(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        label: &NodeId,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.core.turn(at, |core, out| {
+            let nodes = &mut core.cluster.kernel.nodes;
+            nodes.count(at.now, &signed.key, signed.counter)?;
+            nodes.speaks_for(&signed.key, label)?;
+
+            core.operator(out).leave(label, Leaving::Drain)
+        })
+    }
+
+    /// `GET /control`: opens the stream of the node that signed. `after` is the number of the last
+    /// directive that the node accepted.
+    pub fn open_control_stream(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        after: u64,
+    ) -> Outcome<Result<ControlStream, CallError>> {
+        self.core.turn(at, |core, out| {
+            let number = core.next_stream;
+            core.next_stream += 1;
+            core.streams(out).open(signed, after, number)
+        })
+    }
+
+    /// Returns the directives for a stream since `sent`; `None` when a newer stream has replaced
+    /// this one.
+    pub fn poll_directives(
+        &mut self,
+        at: Moment,
+        stream: &ControlStream,
+        sent: Sent,
+    ) -> Outcome<Option<(Vec<SignedDirective>, Sent)>> {
+        self.core
+            .turn(at, |core, out| core.streams(out).orders(stream, sent))
+    }
+
+    /// Records that a control stream was closed.
+    pub fn close_control_stream(&mut self, at: Moment, stream: &ControlStream) -> Outcome<()> {
+        self.core
+            .turn(at, |core, out| core.streams(out).close(stream))
+    }
+
+    /// `POST /control/answers`.
+    pub fn answer_directive(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        answer: ControlAnswer,
+    ) -> Outcome<Result<(), CallError>> {
+        self.core.turn(at, |core, out| {
+            let label = answer.node_id.clone();
+            if let Some((answer, refusal)) = core.streams(out).answer(signed, answer)? {
+                core.healing(out).hear(&label, signed.key, answer, refusal);
+            }
+            Ok(())
+        })
+    }
+}

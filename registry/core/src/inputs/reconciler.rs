@@ -1,0 +1,136 @@
+//! The reconciliation loop: plan, start each action of the plan, and advance a recovery.
+//!
+//! The results of the commands return through [`super::runtime`].
+
+use axolotl_common::{Member, NodeId};
+
+use super::Core;
+use crate::{
+    features::{
+        history::{expiry, types::KeptStep},
+        maintenance::requests,
+    },
+    kernel::{
+        handlers::{misconduct, records},
+        observe::fences,
+    },
+    types::{
+        effect::{Moment, Outcome, Output},
+        instance::Command,
+        occurrence::Occurrence,
+        plan::{Action, Plan, SeatChange},
+    },
+};
+
+/// The steps of the reconciliation loop. [`Core::reconciler`] returns this handle.
+#[derive(Debug)]
+pub struct ReconcilerInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl ReconcilerInputs<'_> {
+    /// Returns the current plan. Each new reason for waiting becomes one event.
+    pub fn plan(&mut self, at: Moment) -> Outcome<Plan> {
+        self.core.turn(at, |core, out| {
+            let is_starting = core.cluster.kernel.fleet.was_shut_down();
+            core.cluster.kernel.fleet.note_startup(is_starting, out);
+            advance_maintenance(core, out);
+
+            let plan = core.current_plan(at.now);
+            if !plan.proposes() {
+                core.cluster.kernel.disruption.give_up();
+            }
+
+            let previous = std::mem::replace(&mut core.waiting, plan.waiting.clone());
+            for waiting in &plan.waiting {
+                let is_repeated = previous.iter().any(|other| waiting.repeats(other));
+                if !waiting.is_passing() && !is_repeated {
+                    out.event(&Occurrence::Waiting(waiting.clone()));
+                }
+            }
+            plan
+        })
+    }
+
+    /// Starts an action of a plan. Returns the command for the runtime, if there is one.
+    pub fn start_action(&mut self, at: Moment, action: Action) -> Outcome<Option<Command>> {
+        self.core.turn(at, |core, out| match action {
+            Action::Start(label) => start_instance(core, &label, out),
+            Action::Stop(label) => {
+                let fleet = &mut core.cluster.kernel.fleet;
+                fleet.order_stop(&label, out).map(Command::Stop)
+            }
+            Action::Remove { label, why } => {
+                if !fences::may_remove(&core.cluster.kernel, &core.recovery, &label) {
+                    return None;
+                }
+                core.instances(out).remove(&label, why)
+            }
+            Action::Dismiss(label) => core.instances(out).dismiss(&label),
+            Action::Spawn { why } => {
+                core.instances(out).add(why);
+                None
+            }
+            Action::Propose { members, why } => {
+                if records::is_protected(&mut core.cluster.kernel, &members, out) {
+                    misconduct::note_swap(&mut core.cluster.kernel, &why, out);
+                    core.records(out).propose(members, why);
+                }
+                None
+            }
+            Action::DestroyKey(label) => {
+                expiry::dispose(&mut core.cluster, label, KeptStep::DestroyKey, out)
+            }
+            Action::Erase(label) => expiry::dispose(&mut core.cluster, label, KeptStep::Erase, out),
+            Action::Probe => {
+                core.cluster.kernel.nodes.probe(out);
+                None
+            }
+            Action::Upgrade(step) => core.upgrader(out).perform(step),
+        })
+    }
+
+    /// Takes the steps of a recovery that are due.
+    pub fn advance_recovery(&mut self, at: Moment) -> Outcome<()> {
+        self.core.turn(at, |core, out| core.healing(out).recover())
+    }
+
+    /// Signs an epoch record with these members, unless a record is pending.
+    pub fn propose_members(
+        &mut self,
+        at: Moment,
+        members: Vec<Member>,
+        why: SeatChange,
+    ) -> Outcome<()> {
+        self.core
+            .turn(at, |core, out| core.records(out).propose(members, why))
+    }
+}
+
+/// Starts a managed node, with the release that the upgrades assign to it.
+fn start_instance(core: &mut Core, label: &NodeId, out: &mut Output) -> Option<Command> {
+    let record = &core.cluster.kernel.fleet.managed().get(label)?.record;
+    let release = core.cluster.upgrades.release_for(record);
+
+    let mut command = core.instances(out).start(label, release);
+    if let Some(Command::Spawn(spec)) = &mut command {
+        spec.release = core.cluster.upgrades.for_runtime(spec.release.as_deref());
+    }
+    command
+}
+
+/// Moves the maintenance of a zone to its next stage, once the current stage is complete.
+fn advance_maintenance(core: &mut Core, out: &mut Output) {
+    let Some(reservation) = core.cluster.maintenance.reservation().cloned() else {
+        return;
+    };
+    requests::revive(&mut core.cluster.kernel, &reservation, out);
+
+    let is_complete = core
+        .views()
+        .zone_check(out.at.now)
+        .is_some_and(|check| requests::is_complete(&check, &reservation));
+    if is_complete {
+        requests::advance(&mut core.cluster, reservation, out);
+    }
+}

@@ -1,0 +1,199 @@
+//! What the runtime reports: its capabilities, its instances, and the results of commands.
+//!
+//! The commands themselves come from [`super::reconciler`].
+
+use axolotl_common::{NodeId, registry_api::Notice};
+
+use super::Core;
+use crate::{
+    Now,
+    features::{
+        history::{expiry, volumes},
+        upgrades::setting::{self, ReleaseSetting},
+    },
+    kernel::{handlers::inventory::Inventory, membership::disruption::Budget},
+    types::{
+        call::CallError,
+        disks::{DiskEvent, ShortVolume},
+        effect::{Effect, Moment, Outcome},
+        instance::{Capabilities, Change, Crash, Exit, Found, Instance},
+        occurrence::Occurrence,
+    },
+};
+
+/// The reports of the runtime. [`Core::runtime`] returns this handle.
+#[derive(Debug)]
+pub struct RuntimeInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl RuntimeInputs<'_> {
+    /// Records what the runtime can do. The runtime need not have answered a call yet.
+    pub fn set_capabilities(&mut self, at: Moment, runtime: Capabilities) -> Outcome<()> {
+        self.core.turn(at, |core, _| {
+            if runtime.starts_nodes {
+                core.cluster.kernel.fleet.enable();
+                core.sightings.makes_genesis_nodes = runtime.makes_genesis_nodes;
+            }
+        })
+    }
+
+    /// Records the fault of the runtime, or that there is none. Only a change of its code is an
+    /// event.
+    pub fn set_fault(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            let code = fault.as_ref().map(|fault| &fault.code);
+            let previous_code = core.runtime_fault.as_ref().map(|fault| &fault.code);
+            if code != previous_code {
+                out.event(&match fault.clone() {
+                    Some(fault) => Occurrence::RuntimeFailed { fault },
+                    None => Occurrence::RuntimeReturned,
+                });
+            }
+
+            core.runtime_fault = fault;
+        })
+    }
+
+    /// Records why the runtime could not start a new node now, or that it could.
+    pub fn preflight_checked(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
+        self.core.turn(at, |core, _| {
+            core.cluster.kernel.fleet.checked(fault, at.now);
+        })
+    }
+
+    /// Follows the release in the settings of a runtime whose deployment declares one.
+    pub fn declare_release(&mut self, at: Moment, declared: ReleaseSetting) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            setting::follow(&mut core.upgrader(out), declared);
+        })
+    }
+
+    /// Records the nodes whose data the runtime holds. The list takes effect with the next
+    /// [listing](Self::observe_instances).
+    pub fn set_nodes_with_data(&mut self, labels: Vec<NodeId>) {
+        self.core.sightings.data = labels.into_iter().collect();
+    }
+
+    /// Handles a listing of all instances. Returns the duplicates, which must be stopped.
+    ///
+    /// If changes were `missed`, an exit counts as soon as a listing shows it. Otherwise the
+    /// runtime will report the exit with its true cause, so it counts only when the next listing
+    /// shows it too.
+    pub fn observe_instances(
+        &mut self,
+        at: Moment,
+        found: Vec<Found>,
+        missed: bool,
+    ) -> Outcome<Result<Vec<Instance>, CallError>> {
+        self.core.turn(at, |core, out| {
+            let mut inventory = Inventory {
+                state: &mut core.cluster.kernel,
+                sightings: &mut core.sightings,
+                out,
+            };
+            let duplicates = inventory.observe(found, missed);
+
+            core.registrar(out).form_if_ready()?;
+            Ok(duplicates)
+        })
+    }
+
+    /// Handles the change of one instance.
+    pub fn instance_changed(&mut self, at: Moment, change: Change) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            let since = core.sightings.since(at.now);
+            core.instances(out).changed(change, since);
+        })
+    }
+
+    /// Records that the runtime completed [`Command::Spawn`](crate::instance::Command::Spawn).
+    pub fn spawned(&mut self, at: Moment, instance: Instance) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            core.cluster.kernel.fleet.spawned(instance, out);
+        })
+    }
+
+    /// Records that the runtime could not start a node. The start is retried with a growing
+    /// back-off.
+    pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            let crash = Crash::StartFailed { fault };
+            core.instances(out).ended(label, Exit::Crash(crash));
+        })
+    }
+
+    /// Records that the runtime completed [`Command::Remove`](crate::instance::Command::Remove).
+    /// `has_data` says whether data of the node is left.
+    pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            if has_data {
+                expiry::keep(&mut core.cluster, label, out);
+            }
+            core.instances(out).removed(label);
+        })
+    }
+
+    /// Records that the runtime completed
+    /// [`Command::DestroyKey`](crate::instance::Command::DestroyKey).
+    pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            core.cluster.retention.key_destroyed(label, out);
+        })
+    }
+
+    /// Records that the runtime completed [`Command::Erase`](crate::instance::Command::Erase).
+    pub fn erased(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.core
+            .turn(at, |core, out| core.cluster.retention.erased(label, out))
+    }
+
+    /// Records that the runtime could not destroy a node's key or erase its data. The command is
+    /// retried later.
+    pub fn disposal_failed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.core
+            .turn(at, |core, out| core.cluster.retention.postpone(label, out))
+    }
+
+    /// Returns the volumes that the runtime should expand; none while this registry must not act.
+    pub fn volumes_to_expand(&self, now: Now) -> Vec<ShortVolume> {
+        let state = &self.core.cluster.kernel;
+        if self.core.may_act(now) {
+            volumes::short(state, now)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Records that the runtime accepted a request to expand a node's volume to `bytes`.
+    pub fn volume_expanding(&mut self, at: Moment, node: NodeId, bytes: u64) -> Outcome<()> {
+        let event = DiskEvent::VolumeExpanding {
+            node,
+            mib: bytes >> 20,
+        };
+        self.core
+            .turn(at, |_, out| out.event(&Occurrence::Disk(event)))
+    }
+
+    /// Records the volumes that the runtime failed to expand, and logs each reason once.
+    pub fn set_expansion_faults(&mut self, faults: Vec<(NodeId, Notice)>) {
+        let known = &self.core.unexpanded;
+        let is_new = |fault: &Notice| known.iter().all(|(_, other)| other.code != fault.code);
+        if let Some((node, fault)) = faults.iter().find(|(_, fault)| is_new(fault)) {
+            tracing::warn!(%node, code = fault.code, "cannot expand the volume of {node}: {fault}");
+        }
+
+        self.core.unexpanded = faults;
+    }
+
+    /// Records that the orchestrator enforces this [disruption
+    /// budget](super::CoreViews::disruption_budget). From the first call on, each epoch record
+    /// waits until the budget that it needs is applied.
+    pub fn disruption_budget_applied(&mut self, at: Moment, budget: Budget) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            if core.cluster.kernel.disruption.apply(budget) {
+                out.push(Effect::Replan);
+            }
+        })
+    }
+}

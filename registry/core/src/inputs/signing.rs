@@ -1,0 +1,77 @@
+//! The exchange with an external signer of the authority: see
+//! [`AuthoritySigner::Outside`](crate::AuthoritySigner::Outside).
+
+use axolotl_common::{Epoch, PublicKey, Signature, registry_api::Notice, short_form::Form};
+
+use super::Core;
+use crate::{
+    Now,
+    kernel::signatures,
+    types::effect::{Moment, Outcome},
+};
+
+/// The exchange with an external signer. [`Core::signing`] returns this handle.
+#[derive(Debug)]
+pub struct SigningInputs<'a> {
+    pub(super) core: &'a mut Core,
+}
+
+impl SigningInputs<'_> {
+    /// Returns the number of the record that waits for its signature, and the bytes to be signed.
+    pub fn unsigned_record(&self, now: Now) -> Option<(Epoch, Vec<u8>)> {
+        let state = &self.core.cluster.kernel;
+        if !state.holds_lease(now) {
+            return None;
+        }
+
+        let chain = state.membership.chain()?;
+        let record = &chain.unsigned()?.record;
+        Some((record.number, chain.message_of(record)))
+    }
+
+    /// Adds the signature of the record with this number. The record is then sent to the nodes.
+    pub fn add_signature(
+        &mut self,
+        at: Moment,
+        number: Epoch,
+        signature: Signature,
+    ) -> Outcome<()> {
+        self.core.turn(at, |core, out| {
+            let authority = core.authority_key();
+            let state = &mut core.cluster.kernel;
+            if state.holds_lease(at.now) {
+                state
+                    .membership
+                    .put_signature(&authority, number, signature, out);
+            }
+        })
+    }
+
+    /// Returns the form in which directives to a node are signed now.
+    pub fn directive_form(&self, to: &PublicKey) -> Form {
+        signatures::directive_form(&self.core.cluster.kernel, &self.core.settings, to)
+    }
+
+    /// Returns the chain id that notices to a process are signed with.
+    pub fn chain_id(&self) -> u64 {
+        let chain = self.core.cluster.kernel.membership.chain();
+        chain.map_or(0, |chain| chain.document.chain().id.0)
+    }
+
+    /// Returns the size of the longest message that healing may need signed; `None` if every
+    /// message is short.
+    pub fn longest_message_size(&self) -> Option<usize> {
+        signatures::longest_message(&self.core.cluster.kernel)
+    }
+
+    /// Records the size of a message that the signer refuses although it signs short ones, with the
+    /// signer's answer; `None` if it refuses none.
+    pub fn set_size_limit(&mut self, refused: Option<(usize, Notice)>) {
+        self.core.reports.signer_limit = refused;
+    }
+
+    /// Records why the signer is unavailable; `None` when it signs.
+    pub fn set_fault(&mut self, fault: Option<Notice>) {
+        self.core.signing_fault = fault;
+    }
+}

@@ -1,0 +1,146 @@
+//! Reads of the state that take no turn and have no effects.
+
+use axolotl_common::{
+    Hash, NodeId, PublicKey,
+    registry_api::{
+        ArchiveReceipt, BackupSource, DiscoverResponse, Event, IncidentsResponse, KnownArchive,
+        MembershipResponse, Notice, SampleRange, SamplesResponse, TokensResponse,
+    },
+};
+
+use super::Core;
+use crate::{
+    Now,
+    features::{
+        backups::{sources, types::StoredBackup},
+        health::{deployment, readiness::Deployment, warnings},
+        maintenance::checks::ZoneCheck,
+    },
+    kernel::{
+        discovery, frontier, handlers::healing, membership::disruption::Budget, observe::budget,
+        planner::permits::Brake,
+    },
+    types::effect::Moment,
+};
+
+/// The read-only views of the state. [`Core::views`] returns this handle.
+#[derive(Debug)]
+pub struct CoreViews<'a> {
+    pub(super) core: &'a Core,
+}
+
+impl<'a> CoreViews<'a> {
+    /// `GET /discover`.
+    pub fn discovery(&self, now: Now) -> DiscoverResponse {
+        discovery::discover(&self.core.cluster.kernel, now)
+    }
+
+    /// `GET /membership`. The caller passes the newest steps of recoveries from the store, newest
+    /// first.
+    pub fn membership(&self, steps: Vec<Event>) -> MembershipResponse {
+        let recovery = healing::shown(&self.core.recovery, steps);
+        let authority = self.core.settings.authority.public();
+        discovery::membership(&self.core.cluster.kernel, authority, recovery)
+    }
+
+    /// Returns the genesis document, once formed.
+    pub fn genesis(&self) -> Option<&'a serde_json::Value> {
+        let chain = self.core.cluster.kernel.membership.chain()?;
+        Some(chain.document.value())
+    }
+
+    /// `GET /tokens`.
+    pub fn tokens(&self) -> TokensResponse {
+        discovery::tokens_shown(&self.core.cluster.kernel)
+    }
+
+    /// `GET /incidents`.
+    pub fn incidents(&self) -> IncidentsResponse {
+        self.core.monitor.incidents()
+    }
+
+    /// `GET /samples`.
+    pub fn samples(
+        &self,
+        at: Moment,
+        range: SampleRange,
+        nodes: Option<&[NodeId]>,
+    ) -> SamplesResponse {
+        self.core.monitor.samples(at, range, nodes)
+    }
+
+    /// Returns the obstacles to the registry's work; empty when there are none.
+    pub fn obstacles(&self, now: Now) -> Vec<Notice> {
+        let faults = self
+            .core
+            .runtime_fault
+            .iter()
+            .chain(&self.core.signing_fault);
+        warnings::obstacles(&self.core.cluster.kernel, &self.core.recovery, faults, now)
+    }
+
+    /// `GET /backup/sources`.
+    pub fn backup_sources(&self, now: Now) -> Vec<BackupSource> {
+        sources::sources(&self.core.cluster.kernel, now)
+    }
+
+    /// Returns the key and the JSON-RPC addresses of the node with this label, if it may be asked
+    /// for a snapshot.
+    pub fn backup_endpoint(&self, label: &NodeId) -> Option<(PublicKey, Vec<String>)> {
+        sources::endpoint(&self.core.cluster.kernel, label)
+    }
+
+    /// Returns the newest backup of each kind.
+    pub fn newest_backups(&self) -> Vec<StoredBackup> {
+        self.core.cluster.backups.newest().cloned().collect()
+    }
+
+    /// `GET /backup/archives`.
+    pub fn archives(&self) -> Vec<KnownArchive> {
+        self.core.cluster.backups.archives().to_vec()
+    }
+
+    /// Returns the answer to `POST /backup/progress`.
+    pub fn archive_receipt(&self, revision: Hash) -> ArchiveReceipt {
+        ArchiveReceipt {
+            revision,
+            old_copy: frontier::unreached_archive(&self.core.cluster.kernel).is_some(),
+            disown: self.core.cluster.kernel.archives.disowned(),
+        }
+    }
+
+    /// Returns the disruption budget that an orchestrator should enforce when it moves nodes
+    /// between machines.
+    pub fn disruption_budget(&self) -> Budget {
+        budget::budget(&self.core.cluster.kernel)
+    }
+
+    /// Returns what healing depends on, from which the result of any outage can be forecast; `None`
+    /// before the genesis.
+    pub fn deployment(&self, now: Now) -> Option<Deployment<'a>> {
+        let core = self.core;
+        let runtime_down = core
+            .runtime_fault
+            .clone()
+            .map(|fault| Brake::RuntimeDown { fault });
+        let signer_down = core
+            .signing_fault
+            .clone()
+            .map(|fault| Brake::SignerDown { fault });
+        let faults = runtime_down.into_iter().chain(signer_down);
+
+        let state = &core.cluster.kernel;
+        deployment::deployment(state, &core.recovery, &core.reports.control, faults, now)
+    }
+
+    /// Returns what the checks of a maintenance read; `None` before the genesis.
+    pub(super) fn zone_check(&self, now: Now) -> Option<ZoneCheck<'a>> {
+        Some(ZoneCheck {
+            cluster: &self.core.cluster,
+            deployment: self.deployment(now)?,
+            control: &self.core.reports.control,
+            verdicts: self.core.cluster.kernel.verdicts(now),
+            now,
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! Assembles `/status`: the overview of the network, the state of its nodes, and the conditions.
+
+use axolotl_common::{
+    Authority, PublicKey,
+    registry_api::{Event, MaintenanceStatus, Notice, Readiness, StatusResponse, ZonesStatus},
+};
+
+use super::{
+    status::{self, Overview},
+    warnings::unexplained,
+};
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::{
+        health::{conditions, readiness::Deployment, view},
+        maintenance::{checks::ZoneCheck, view as maintenance_view},
+    },
+    kernel::{handlers::healing, recovery::Recovery},
+    types::{plan::Plan, replicas::ControlPlane},
+};
+
+/// What `/status` is assembled from.
+pub(crate) struct StatusAssembler<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) control: &'a ControlPlane,
+    pub(crate) authority_key: PublicKey,
+    /// What healing depends on; `None` before the genesis.
+    pub(crate) deployment: Option<Deployment<'a>>,
+    /// What the checks of a maintenance read; `None` unless a zone is reserved.
+    pub(crate) zone_check: Option<ZoneCheck<'a>>,
+    pub(crate) now: Now,
+}
+
+impl StatusAssembler<'_> {
+    /// Returns the status. The alerts of the plan and the warnings about zones follow `warnings`.
+    pub(crate) fn assemble(
+        &self,
+        mut warnings: Vec<Notice>,
+        plan: &Plan,
+        decisions: Vec<Event>,
+        recovery_steps: Vec<Event>,
+    ) -> StatusResponse {
+        let zones = self.deployment.as_ref().and_then(view::zones);
+        warnings.extend(plan.alerts());
+        warnings.extend(self.zone_warnings(zones.as_ref()));
+
+        let overview = Overview {
+            authority: Some(self.authority()),
+            replicas: self.control.replicas.clone(),
+            warnings,
+            plan: plan.shown(),
+            decisions,
+            recovery: healing::shown(self.recovery, recovery_steps),
+            readiness: self.readiness(plan),
+            zones,
+            maintenance: self.maintenance(),
+        };
+
+        // Conditions are derived from the rest of the status, so they come last.
+        let mut status = status::status(self.cluster, self.now, overview);
+        status.conditions = Some(conditions::evaluate(&status));
+        status
+    }
+
+    fn authority(&self) -> Authority {
+        Authority {
+            generation: self.cluster.kernel.generation,
+            key: self.authority_key,
+        }
+    }
+
+    fn readiness(&self, plan: &Plan) -> Readiness {
+        match &self.deployment {
+            Some(deployment) => view::readiness(&self.cluster.kernel, deployment, plan, self.now),
+            None => Readiness::default(),
+        }
+    }
+
+    fn zone_warnings(&self, zones: Option<&ZonesStatus>) -> Vec<Notice> {
+        let (Some(deployment), Some(status)) = (&self.deployment, zones) else {
+            return Vec::new();
+        };
+        let found = view::zone_warnings(deployment, &status.zones);
+        unexplained(self.cluster, self.control, found, self.now)
+    }
+
+    fn maintenance(&self) -> Option<MaintenanceStatus> {
+        let reservation = self.cluster.maintenance.reservation()?;
+        let check = self.zone_check.as_ref()?;
+        Some(maintenance_view::shown(check, reservation))
+    }
+}

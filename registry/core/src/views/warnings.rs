@@ -1,0 +1,130 @@
+//! Collects the warnings of `/status` from the kernel, the features and the shell.
+
+use axolotl_common::{NodeId, registry_api::Notice};
+
+use crate::{
+    Now,
+    cluster::Cluster,
+    features::{
+        health::{
+            damage,
+            warnings::{self, ShellReports, Warning},
+        },
+        history::{self, disks},
+        maintenance::view as maintenance_view,
+        upgrades::setting::Drift,
+    },
+    kernel::recovery::Recovery,
+    types::{effect::Moment, reason::Fence, replicas::ControlPlane},
+};
+
+/// What the warnings of `/status` are derived from.
+pub(crate) struct WarningSources<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) reports: &'a ShellReports,
+    /// Obstacles to the registry's work, which are listed first.
+    pub(crate) obstacles: Vec<Notice>,
+    /// Size of the registry's backup in its cluster; 0 where there is none.
+    pub(crate) backup_bytes: usize,
+    /// Volumes that the runtime failed to expand, with its reasons.
+    pub(crate) unexpanded: &'a [(NodeId, Notice)],
+    pub(crate) at: Moment,
+}
+
+impl WarningSources<'_> {
+    /// Returns the obstacles and warnings, in the order in which `/status` lists them.
+    pub(crate) fn warnings(&self) -> Vec<Notice> {
+        let mut all = self.obstacles.clone();
+        all.extend(self.takeover_warning());
+        all.extend(notices(&warnings::warnings(self.cluster)));
+        all.extend(self.damage_warnings());
+        all.extend(self.deployment_warnings());
+        all.extend(self.disk_warnings());
+        all.extend(self.release_warning());
+        all.extend(self.history_warnings());
+        all.extend(self.backup_warnings());
+        all.extend(self.archive_lag_warning());
+        all
+    }
+
+    /// Returns the warning that a takeover is needed. That is not an obstacle, because nodes must
+    /// reach the registry before it can take over.
+    fn takeover_warning(&self) -> Option<Notice> {
+        let is_unconfirmed = self.cluster.kernel.provenance.is_unconfirmed();
+        is_unconfirmed.then(|| Notice::from(&Fence::TakeOverNeeded))
+    }
+
+    fn damage_warnings(&self) -> Vec<Notice> {
+        notices(&damage::warnings(
+            &self.cluster.kernel,
+            self.recovery,
+            self.at,
+        ))
+    }
+
+    /// Returns the warnings about missing spares, and about what the shell has observed.
+    fn deployment_warnings(&self) -> Vec<Notice> {
+        let state = &self.cluster.kernel;
+        let spares = warnings::spare_warning(state, self.at.now);
+        let observed = self.reports.warnings(state.rules.platform);
+
+        let found = spares.into_iter().chain(observed);
+        unexplained(self.cluster, &self.reports.control, found, self.at.now)
+    }
+
+    fn disk_warnings(&self) -> Vec<Notice> {
+        let state = &self.cluster.kernel;
+        disks::disk_warnings(state, self.at.now, self.backup_bytes, self.unexpanded)
+            .iter()
+            .filter(|warning| !maintenance_view::explains_disk(state, warning))
+            .map(Notice::from)
+            .collect()
+    }
+
+    fn release_warning(&self) -> Option<Notice> {
+        let drift = Drift::of(self.cluster)?;
+        Some(Notice::from(&Warning::ReleaseDiffers(drift)))
+    }
+
+    fn history_warnings(&self) -> Vec<Notice> {
+        notices(&history::warnings::warnings(self.cluster, self.at.now))
+    }
+
+    fn backup_warnings(&self) -> Vec<Notice> {
+        let rules = self.cluster.kernel.rules.backups;
+        notices(&self.cluster.backups.warnings(rules, self.at.wall_ms))
+    }
+
+    fn archive_lag_warning(&self) -> Option<Notice> {
+        let state = &self.cluster.kernel;
+        if state.fleet.is_shut_down() {
+            return None;
+        }
+
+        let max_lag = state.rules.backups.max_lag;
+        let warning = self.cluster.archive_lag.warning(max_lag, self.at.now)?;
+        Some(Notice::from(&warning))
+    }
+}
+
+/// Returns the warnings that the maintenance of a zone does not account for.
+pub(super) fn unexplained(
+    cluster: &Cluster,
+    control: &ControlPlane,
+    found: impl IntoIterator<Item = Warning>,
+    now: Now,
+) -> Vec<Notice> {
+    found
+        .into_iter()
+        .filter(|warning| !maintenance_view::explains(cluster, control, warning, now))
+        .map(|warning| Notice::from(&warning))
+        .collect()
+}
+
+fn notices<'a, W>(warnings: &'a [W]) -> Vec<Notice>
+where
+    Notice: From<&'a W>,
+{
+    warnings.iter().map(Notice::from).collect()
+}
