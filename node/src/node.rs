@@ -101,7 +101,7 @@ impl Node {
         let spec = self.chain.spec();
         // Not in the literal, which would keep these locks to its end: `readiness` takes the second one again, and
         // would wait for ever behind a writer that waits for its release.
-        let damaged_blocks = self.chain.damaged().borrow().len();
+        let damaged_blocks = self.chain.repairs().damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let readiness = self.readiness();
         let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
@@ -170,10 +170,11 @@ impl Node {
 
     /// Returns the damage to this node's blocks, unless there was none lately.
     pub(crate) fn damage(&self) -> Option<DamageReport> {
-        let damaged = self.chain.damaged().borrow().first().copied();
+        let damaged = self.chain.repairs().damaged().borrow().first().copied();
         let block = damaged.or(self.lost_block());
         let is_recent = self
             .chain
+            .repairs()
             .damage_found()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
         (block.is_some() || is_recent).then_some(DamageReport { block })
@@ -181,9 +182,10 @@ impl Node {
 
     /// Returns the held blocks that are known to be damaged or to lack their receipts, and perhaps some between them.
     pub(crate) fn gaps(&self) -> BlockRanges {
-        let damaged = BlockRanges::from_iter(self.chain.damaged().borrow().iter().copied());
+        let damaged =
+            BlockRanges::from_iter(self.chain.repairs().damaged().borrow().iter().copied());
         damaged
-            .with(&self.chain.without_receipts())
+            .with(&self.chain.repairs().without_receipts())
             .coarsened(MAX_GAPS)
     }
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::Context;
+use axolotl_chain::{prune_blocks, prune_bytes};
 use axolotl_common::{Height, PublicKey};
 use axolotl_consensus::{KnownHeads, prunable_below};
 use tokio::{
@@ -67,7 +68,7 @@ impl Pruner {
             return Ok(());
         };
         let chain = self.node.chain.clone();
-        let pruned = spawn_blocking(move || chain.prune(keep, needed));
+        let pruned = spawn_blocking(move || prune_blocks(&chain, keep, needed));
         Ok(pruned.await.context("pruning old blocks panicked")??)
     }
 
@@ -88,7 +89,7 @@ impl Pruner {
             return Ok(());
         };
         let chain = self.node.chain.clone();
-        let pruned = spawn_blocking(move || chain.prune_bytes(excess, permitted.min(needed)));
+        let pruned = spawn_blocking(move || prune_bytes(&chain, excess, permitted.min(needed)));
         Ok(pruned.await.context("pruning old blocks panicked")??)
     }
 

@@ -25,7 +25,7 @@ pub(crate) async fn run(
     sources: Sources,
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut pause) = (chain.damaged(), RETRY.0);
+    let (mut damaged, mut pause) = (chain.repairs().damaged(), RETRY.0);
     // Blocks that await a retry, and have been logged.
     let mut logged = BTreeSet::new();
     loop {
@@ -68,13 +68,15 @@ pub(crate) async fn run(
 pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::Result<()> {
     loop {
         tokio::time::sleep(RECEIPTS_INTERVAL).await;
-        let mut left = chain.without_receipts();
+        let mut left = chain.repairs().without_receipts();
         // Steps grow after each miss, so that a long stretch that no source has costs few requests.
         let mut step = 1;
         while !left.is_empty() {
             let among = left.clone();
-            let found =
-                blocking(&chain, move |chain| chain.find_without_receipts(&among)).await??;
+            let found = blocking(&chain, move |chain| {
+                chain.repairs().find_without_receipts(&among)
+            })
+            .await??;
             let Some(height) = found else {
                 break;
             };
@@ -96,6 +98,7 @@ pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::
             step = if is_restored { 1 } else { 2 * step };
             let asked = Height(height.0.saturating_sub(step / 4));
             left = chain
+                .repairs()
                 .without_receipts()
                 .within(&left)
                 .without(&BlockRanges::of(asked, Height(u64::MAX)));
@@ -170,7 +173,7 @@ async fn offer(
     height: Height,
     found: Replacement,
 ) -> anyhow::Result<bool> {
-    match blocking(chain, move |chain| chain.repair(height, &found)).await? {
+    match blocking(chain, move |chain| chain.repairs().repair(height, &found)).await? {
         Ok(()) => Ok(true),
         Err(error @ StorageError::Repair { .. }) => {
             tracing::warn!(peer = %source, %error, "a peer sent an invalid replacement for a damaged block");

@@ -29,7 +29,7 @@ pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
     let mut tick = crate::ticks::every(WATCH_INTERVAL);
     loop {
         tick.tick().await;
-        chain.check_store()?;
+        chain.repairs().check_store()?;
     }
 }
 
@@ -39,13 +39,13 @@ pub(crate) async fn run(
     data: Arc<DataDir>,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut known) = (chain.damaged(), BTreeSet::new());
+    let (mut damaged, mut known) = (chain.repairs().damaged(), BTreeSet::new());
     let mut due = Instant::now() + interval.min(FIRST);
     // A repair may be over before this task looks, so the time of the last find counts too.
     let mut found = None;
     loop {
         let is_news = |now: &BTreeSet<Height>| {
-            !now.is_subset(&known) || (known.is_empty() && chain.damage_found() != found)
+            !now.is_subset(&known) || (known.is_empty() && chain.repairs().damage_found() != found)
         };
         let noticed = async { damaged.wait_for(is_news).await.map(drop) };
         tokio::select! {
@@ -53,7 +53,7 @@ pub(crate) async fn run(
             noticed = noticed => noticed.context("the chain is gone")?,
         }
         read_blocks(&chain).await?;
-        (known, found) = (damaged.borrow().clone(), chain.damage_found());
+        (known, found) = (damaged.borrow().clone(), chain.repairs().damage_found());
         read_store(&chain).await?;
         due = Instant::now() + interval;
     }
@@ -71,7 +71,7 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
 
 /// Reads every block once; at full speed while one is damaged.
 async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut scrub) = (chain.damaged(), Scrub::new(chain.clone()));
+    let (damaged, mut scrub) = (chain.repairs().damaged(), Scrub::new(chain.clone()));
     loop {
         let read = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
         let (read, back) = read.await.context("checking the block log panicked")?;
@@ -87,10 +87,11 @@ async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
 
 /// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
 async fn read_store(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut cursor) = (chain.damaged(), ScrubCursor::default());
+    let (damaged, mut cursor) = (chain.repairs().damaged(), ScrubCursor::default());
     while damaged.borrow().is_empty() {
         let chain = chain.clone();
-        let read = tokio::task::spawn_blocking(move || chain.scrub_store(cursor, BATCH_BYTES));
+        let read =
+            tokio::task::spawn_blocking(move || chain.repairs().scrub_store(cursor, BATCH_BYTES));
         let Some(next) = read.await.context("checking the state store panicked")?? else {
             tracing::info!("scrub finished: the blocks and the state store are intact");
             break;

@@ -261,17 +261,19 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let bar = output::long_bar(Progress::WHOLE);
     let mut with_blocks = false;
     let outcome =
-        chain.export_snapshot(&mut &file, args.blocks, &mut |progress: ExportProgress| {
-            if progress.older_blocks > 0 && !with_blocks {
-                with_blocks = true;
-                bar.reset();
-                bar.set_length(chain.origin().blocks_up_to(progress.height));
-            }
-            match with_blocks {
-                true => bar.set_position(progress.older_blocks),
-                false => bar.set_position(progress.state.share),
-            }
-        });
+        chain
+            .snapshots()
+            .export(&mut &file, args.blocks, &mut |progress: ExportProgress| {
+                if progress.older_blocks > 0 && !with_blocks {
+                    with_blocks = true;
+                    bar.reset();
+                    bar.set_length(chain.origin().blocks_up_to(progress.height));
+                }
+                match with_blocks {
+                    true => bar.set_position(progress.older_blocks),
+                    false => bar.set_position(progress.state.share),
+                }
+            });
     bar.finish_and_clear();
     let contents = outcome.with_context(|| args.file.display().to_string())?;
     file.sync_all().at("sync", &unfinished.0)?;
@@ -317,7 +319,7 @@ fn import_into(
     dir.take_genesis(genesis, &head)?;
     let accounts = GenesisState::File(dir.genesis_path());
     let chain = open_chain(data_dir, spec, accounts, Access::ReadWrite)?;
-    let contents = read_file(file, |file| Ok(chain.import_snapshot(file)?))?;
+    let contents = read_file(file, |file| Ok(chain.snapshots().import(file)?))?;
     chain.close()?;
     drop(chain);
     dir.mark_stopped()?;

@@ -5,9 +5,11 @@ use axolotl_common::{
     BlockProof, CommitCertificate, Height, SignedRecord, certificate::CertificateError,
     recovery::Misplaced,
 };
-use axolotl_ledger::{BlockError, ExecutedBlock, ExecutionError, InvalidBlock, Tx};
+use axolotl_ledger::{
+    Block, BlockError, ExecutedBlock, ExecutionError, InvalidBlock, Tx, Unlimited,
+};
 
-use crate::{Activated, Chain, FatalFault, RawBlock, RecordError, StorageError};
+use crate::{Activated, Chain, FatalFault, RawBlock, RecordError, ReplayError, StorageError};
 
 /// Why a block was not applied: the fault of its source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,11 +63,17 @@ pub type Execution = Result<Result<ExecutedBlock, ExecutionError>, BlockError>;
 /// The transactions of a block that was applied, or why it was not.
 type Applied = Result<Vec<Tx>, Rejection>;
 
-impl Chain {
+/// Verifies and applies blocks that are already final. Returned by [`Chain::importer`].
+#[derive(Clone, Copy, Debug)]
+pub struct BlockImporter<'a> {
+    pub(super) chain: &'a Chain,
+}
+
+impl BlockImporter<'_> {
     /// Puts the records ahead of a block into force, verifies its proof, executes it and appends it. A block that the chain has is
     /// ignored. `execute` gets the proven hash, so that a caller can reuse the execution for a vote.
     ///
-    /// Called on the thread that appends, which [publishes](Self::publish) afterwards.
+    /// Called on the thread that appends, which [publishes](Chain::publish) afterwards.
     ///
     /// # Errors
     /// The outer error is final: the process must end.
@@ -74,7 +82,7 @@ impl Chain {
         raw: &RawBlock,
         execute: impl FnOnce(&B256) -> Execution,
     ) -> Result<Applied, StorageError> {
-        let (height, next) = (raw.proof.height(), self.tip().height().next());
+        let (height, next) = (raw.proof.height(), self.chain.tip().height().next());
         if height != next {
             return Ok((height < next).then(Vec::new).ok_or(Rejection::Gap(height)));
         }
@@ -87,11 +95,25 @@ impl Chain {
             BlockProof::Certificate(certificate) => self.apply_decided(certificate, execute),
             BlockProof::Record(signed) => {
                 Ok(match self.apply_record(height, signed, Some(&raw.block))? {
-                    Ok(_) if self.tip().height() != height => Err(Rejection::NotAdopted(height)),
+                    Ok(_) if self.chain.tip().height() != height => {
+                        Err(Rejection::NotAdopted(height))
+                    }
                     applied => applied,
                 })
             }
         }
+    }
+
+    /// Verifies, executes and publishes the blocks above the tip of a chain that no node runs.
+    ///
+    /// # Errors
+    /// At the first block that does not follow.
+    pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
+        for raw in blocks {
+            let block = || Block::decode(&raw.block, self.chain.spec().chain.id, &|_| None);
+            self.apply(raw, |_| Ok(self.chain.execute(block()?, &Unlimited)))??;
+        }
+        Ok(self.chain.publish()?)
     }
 
     fn apply_record(
@@ -100,7 +122,7 @@ impl Chain {
         signed: &SignedRecord,
         block: Option<&[u8]>,
     ) -> Result<Applied, StorageError> {
-        match self.activate(signed, block) {
+        match self.chain.recovery().activate(signed, block) {
             Ok(Activated::Now {
                 adopted: Some(stored),
             }) => Ok(Ok(stored.block.transactions.clone())),
@@ -116,11 +138,11 @@ impl Chain {
         execute: impl FnOnce(&B256) -> Execution,
     ) -> Result<Applied, StorageError> {
         let (chain, height, hash) = (
-            &self.spec().chain,
+            &self.chain.spec().chain,
             certificate.height,
             B256::from(certificate.block.0),
         );
-        if let Err(why) = certificate.verify(chain, &self.tip().validators) {
+        if let Err(why) = certificate.verify(chain, &self.chain.tip().validators) {
             return Ok(Err(Rejection::Certificate { height, why }));
         }
         let executed = match execute(&hash) {
@@ -149,7 +171,7 @@ impl Chain {
             }
         };
         let transactions = executed.block.transactions.clone();
-        self.append(executed, certificate.clone())?;
+        self.chain.append(executed, certificate.clone())?;
         Ok(Ok(transactions))
     }
 }

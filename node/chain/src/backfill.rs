@@ -9,7 +9,7 @@ use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::read_header;
 use axolotl_storage::{
     block_log::NewBlock,
-    state_store::{LogTerm, Pending, StateStore, StoreError},
+    state_store::{LogTerm, Pending},
 };
 
 use super::{
@@ -17,7 +17,6 @@ use super::{
     ancestry::{Ancestry, Certificates, Verified},
     error::RepairFault,
     follow::{Follower, begins_epoch},
-    lock,
     priority::at_low_priority,
 };
 
@@ -74,7 +73,7 @@ impl Backfill {
             }
         }
         let oldest = chain.oldest_block();
-        let below = chain.inner.parent_of(oldest)?;
+        let below = parent_of(&chain.inner, oldest)?;
         Ok(Self {
             oldest: (oldest, below),
             chain,
@@ -175,7 +174,7 @@ impl Backfill {
         let heights = (lowest.0, self.oldest.0);
         let certificates = self.ancestry.certificates();
         let is_added =
-            !blocks.is_empty() && self.chain.inner.add_older(heights, &blocks, certificates)?;
+            !blocks.is_empty() && add_older(&self.chain.inner, heights, &blocks, certificates)?;
         if is_added {
             self.oldest = lowest;
         }
@@ -192,86 +191,69 @@ impl Backfill {
     }
 }
 
-impl Inner {
-    /// Returns the hash of the block below one of this chain.
-    fn parent_of(&self, height: Height) -> Result<B256, StorageError> {
-        let Some(raw) = self.raw_block(height)? else {
-            return Ok(self.genesis.hash); // the chain has no block yet
-        };
-        let refused = |why: RepairFault| StorageError::Repair { height, why };
-        let header = read_header(&raw.block).map_err(|why| refused(why.into()))?;
-        Ok(header.parent_hash)
+/// Returns the hash of the block below one of this chain.
+fn parent_of(inner: &Inner, height: Height) -> Result<B256, StorageError> {
+    let Some(raw) = inner.raw_block(height)? else {
+        return Ok(inner.genesis.hash); // the chain has no block yet
+    };
+    let refused = |why: RepairFault| StorageError::Repair { height, why };
+    let header = read_header(&raw.block).map_err(|why| refused(why.into()))?;
+    Ok(header.parent_hash)
+}
+
+/// Writes older blocks, from `oldest` to the one below `above`, to the log and to the indexes; durable, and visible, when
+/// this returns. Returns `false`, and does nothing, when `above` is not the oldest block any more.
+fn add_older(
+    inner: &Inner,
+    (oldest, above): (Height, Height),
+    blocks: &[Verified],
+    certificates: Certificates,
+) -> Result<bool, StorageError> {
+    inner.check()?;
+    let _oldest_moves = inner.oldest_moves.lock();
+    if inner.blocks.oldest() != above {
+        return Ok(false);
     }
+    // The marks come first: after a crash, these records are taken in as this node's own.
+    let marks = inner.blocks.marks();
+    if certificates == Certificates::Sampled && blocks.iter().any(|one| one.bytes.is_some()) {
+        marks.note_unverified(above)?;
+    }
+    let without_receipts = blocks.iter().filter(|one| one.receipts.is_none());
+    let heights = without_receipts.map(|one| Height(one.block.header.number));
+    marks.note_without_receipts(&BlockRanges::from_iter(heights))?;
 
-    /// Writes older blocks, from `oldest` to the one below `above`, to the log and to the indexes; durable, and visible, when
-    /// this returns. Returns `false`, and does nothing, when `above` is not the oldest block any more.
-    fn add_older(
-        &self,
-        (oldest, above): (Height, Height),
-        blocks: &[Verified],
-        certificates: Certificates,
-    ) -> Result<bool, StorageError> {
-        self.check()?;
-        let _oldest_moves = lock(&self.oldest_moves);
-        if self.blocks.oldest() != above {
-            return Ok(false);
+    let mut index = Pending::default();
+    let has_addresses = inner.layers.store().has_addresses();
+    for one in blocks {
+        let (transactions, height) = (&one.block.transactions, one.block.header.number);
+        // A crash may have come between the entries and the note that the block is there.
+        let is_indexed =
+            inner.blocks.has(Height(height))? && inner.layers.block(&one.hash)? == Some(height);
+        if let Some(bytes) = &one.bytes {
+            let known = transactions.iter().filter(|_| one.has_senders);
+            inner.blocks.append(&NewBlock {
+                height: Height(height),
+                block: bytes,
+                proof: &one.proof,
+                receipts: one.receipts.as_deref(),
+                senders: &Vec::from_iter(known.map(|tx| tx.sender())),
+            })?;
         }
-        // The marks come first: after a crash, these records are taken in as this node's own.
-        let marks = self.blocks.marks();
-        if certificates == Certificates::Sampled && blocks.iter().any(|one| one.bytes.is_some()) {
-            marks.note_unverified(above)?;
-        }
-        let without_receipts = blocks.iter().filter(|one| one.receipts.is_none());
-        let heights = without_receipts.map(|one| Height(one.block.header.number));
-        marks.note_without_receipts(&BlockRanges::from_iter(heights))?;
-
-        let mut index = Pending::default();
-        let has_addresses = self.layers.store().has_addresses();
-        for one in blocks {
-            let (transactions, height) = (&one.block.transactions, one.block.header.number);
-            // A crash may have come between the entries and the note that the block is there.
-            let is_indexed =
-                self.blocks.has(Height(height))? && self.layers.block(&one.hash)? == Some(height);
-            if let Some(bytes) = &one.bytes {
-                let known = transactions.iter().filter(|_| one.has_senders);
-                self.blocks.append(&NewBlock {
-                    height: Height(height),
-                    block: bytes,
-                    proof: &one.proof,
-                    receipts: one.receipts.as_deref(),
-                    senders: &Vec::from_iter(known.map(|tx| tx.sender())),
-                })?;
+        let logs = LogTerm::of_receipts(one.receipts.as_deref().unwrap_or_default());
+        if !is_indexed {
+            index.index(one.hash, height, transactions, &logs);
+            if has_addresses {
+                index.index_addresses(height, transactions);
             }
-            let logs = LogTerm::of_receipts(one.receipts.as_deref().unwrap_or_default());
-            if !is_indexed {
-                index.index(one.hash, height, transactions, &logs);
-                if has_addresses {
-                    index.index_addresses(height, transactions);
-                }
-            } else if !logs.is_empty() && marks.without_receipts().contains(Height(height)) {
-                self.write_store(|store| store.add_logs(height, &logs))?;
-            }
-            // A block that begins an epoch was there without receipts.
-            lock(&self.cache).remove(height);
+        } else if !logs.is_empty() && marks.without_receipts().contains(Height(height)) {
+            inner.write_store(|store| store.add_logs(height, &logs))?;
         }
-        self.blocks.sync()?;
-        self.write_store(|store| store.add_index(&index))?;
-        self.blocks.set_oldest(oldest)?;
-        Ok(true)
+        // A block that begins an epoch was there without receipts.
+        inner.cache.lock().remove(height);
     }
-
-    /// Adds to the store between two checkpoints; readers see the result when this returns.
-    pub(super) fn write_store(
-        &self,
-        write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
-    ) -> Result<(), StorageError> {
-        let store = self.layers.store();
-        // The store has one writer at a time.
-        lock(&self.checkpointer).hurry();
-        at_low_priority(|| write(&store))??;
-        // A checkpoint under way takes its view afterwards, or has taken its place.
-        let _order = self.layers.order_views();
-        self.layers.refresh(store.base()?.1);
-        Ok(())
-    }
+    inner.blocks.sync()?;
+    inner.write_store(|store| store.add_index(&index))?;
+    inner.blocks.set_oldest(oldest)?;
+    Ok(true)
 }

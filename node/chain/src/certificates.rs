@@ -3,7 +3,7 @@
 //! Backfill proves blocks by [their hashes](crate::ancestry), and stores certificates whose signatures nobody has verified. An
 //! invalid one counts as damage, so that it is [repaired](crate::repair) from another source.
 
-use axolotl_common::{BlockProof, CommitCertificate, Height, ValidatorSet};
+use axolotl_common::{BlockProof, ValidatorSet};
 use axolotl_ledger::read_header;
 use axolotl_storage::block_log::RecordFault;
 
@@ -38,7 +38,7 @@ impl<'a> ProofCheck<'a> {
         let known = self.validators.take();
         let validators = match known.filter(|set| set.epoch() == certificate.epoch) {
             Some(known) => known,
-            None => chain.validators_at(height)?,
+            None => chain.epochs().validators_at(height)?,
         };
         let verified = certificate.verify(&chain.spec().chain, self.validators.insert(validators));
         chain
@@ -48,19 +48,5 @@ impl<'a> ProofCheck<'a> {
                 position: 0,
                 why: RecordFault::Certificate(why),
             }))
-    }
-}
-
-impl Chain {
-    /// Returns the verified certificate of a block; `None` if the block is not here, or a record adopted it.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`] when the stored one is invalid or unreadable.
-    pub fn certificate(&self, height: Height) -> Result<Option<CommitCertificate>, StorageError> {
-        let raw = self.raw_blocks(height, 1, 1)?.pop();
-        let proof = raw
-            .map(|raw| raw.proof)
-            .filter(|proof| proof.height() == height);
-        Ok(proof.and_then(|proof| proof.certificate().cloned()))
     }
 }

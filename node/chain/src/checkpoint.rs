@@ -1,7 +1,7 @@
 //! Checkpoints: writes the state changes since the last one to the store, on a separate thread.
 
 use std::{
-    sync::{Arc, PoisonError, mpsc},
+    sync::{Arc, mpsc},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -12,7 +12,9 @@ use axolotl_storage::{
     state_store::{Pending, StoreError},
 };
 
-use super::{CpuBudget, FatalFault, Inner, StorageError, lock, priority::at_low_priority};
+use super::{
+    CpuBudget, FatalFault, Inner, StorageError, layers::Layers, priority::at_low_priority,
+};
 
 /// A wait for a checkpoint that is logged: a third of the default propose timeout.
 const LONG_WAIT: Duration = Duration::from_millis(200);
@@ -112,22 +114,51 @@ impl Drop for Checkpointer {
     }
 }
 
-impl Inner {
+/// Decides when a checkpoint is due, and writes it. Returned by [`Chain::checkpoints`](crate::Chain::checkpoints).
+#[derive(Clone, Copy, Debug)]
+pub struct Checkpoints<'a> {
+    pub(super) inner: &'a Inner,
+}
+
+impl Checkpoints<'_> {
+    /// Returns whether the last checkpoint includes this block, and otherwise asks for one without waiting for it. To be
+    /// repeated: another checkpoint may be under way.
+    ///
+    /// # Errors
+    /// Every error is final: the process must end.
+    pub fn request(&self, height: Height) -> Result<bool, StorageError> {
+        self.inner.check()?;
+        if self.inner.layers.base().height() >= height.0 {
+            return Ok(true);
+        }
+        let mut checkpointer = self.inner.checkpointer.lock();
+        checkpointer.hurry();
+        if checkpointer.height() < height.0 {
+            checkpointer.want();
+        }
+        drop(checkpointer);
+        self.inner.keep_failure(self.start_if_due())?;
+        Ok(false)
+    }
+
     /// Returns how many bytes of changes may lie over the last checkpoint.
     pub(super) fn overlay_bytes(&self) -> usize {
-        self.options.overlay_bytes(self.layers.base().leaves())
+        self.inner
+            .options
+            .overlay_bytes(self.inner.layers.base().leaves())
     }
 
     /// Starts a checkpoint when one is due and every applied block is published.
-    pub(super) fn checkpoint_if_due(&self) -> Result<(), StorageError> {
-        let mut checkpointer = lock(&self.checkpointer);
-        let (size, overlay_bytes) = (self.layers.size(), self.overlay_bytes());
+    pub(super) fn start_if_due(&self) -> Result<(), StorageError> {
+        let mut checkpointer = self.inner.checkpointer.lock();
+        let (size, overlay_bytes) = (self.inner.layers.size(), self.overlay_bytes());
         let due = size.blocks > 0
             && (checkpointer.is_wanted
-                || size.blocks >= self.options.checkpoint_blocks
+                || size.blocks >= self.inner.options.checkpoint_blocks
                 || size.bytes >= overlay_bytes / 100 * checkpointer.due_percent
                 || checkpointer.last.elapsed()
-                    >= self.options.checkpoint_interval / 100 * checkpointer.interval_percent);
+                    >= self.inner.options.checkpoint_interval / 100
+                        * checkpointer.interval_percent);
         if due || size.bytes >= overlay_bytes / 2 {
             checkpointer.hurry();
         }
@@ -148,7 +179,7 @@ impl Inner {
                 "blocks were delayed by a checkpoint: the state changes faster than this machine can store it"
             );
         }
-        lock(&self.served).expire(Instant::now());
+        self.inner.served.lock().expire(Instant::now());
         if !due {
             return Ok(());
         }
@@ -158,8 +189,11 @@ impl Inner {
         let (leisure, hurry) = mpsc::sync_channel(0);
         checkpointer.leisure = (!checkpointer.is_wanted).then_some(leisure);
         checkpointer.restart(checkpoint.height());
-        let (layers, blocks) = (Arc::clone(&self.layers), Arc::clone(&self.blocks));
-        let metrics = self.metrics.clone();
+        let (layers, blocks) = (
+            Arc::clone(&self.inner.layers),
+            Arc::clone(&self.inner.blocks),
+        );
+        let metrics = self.inner.metrics.clone();
         let thread = thread::Builder::new()
             .name("checkpoint".into())
             .spawn(move || {
@@ -180,45 +214,43 @@ impl Inner {
     }
 
     /// Writes a checkpoint of the head on the calling thread.
-    pub(super) fn checkpoint_now(&self) -> Result<(), StorageError> {
-        let mut checkpointer = lock(&self.checkpointer);
+    pub(super) fn write_now(&self) -> Result<(), StorageError> {
+        let mut checkpointer = self.inner.checkpointer.lock();
         checkpointer.join()?;
         if let Some((frozen, checkpoint)) = self.freeze()? {
-            self.blocks.sync_index()?;
-            self.layers.store().commit(&frozen, &checkpoint)?;
-            show(&self.layers)?;
+            self.inner.blocks.sync_index()?;
+            self.inner.layers.store().commit(&frozen, &checkpoint)?;
+            show(&self.inner.layers)?;
             checkpointer.restart(checkpoint.height());
         }
         checkpointer.last = Instant::now();
         Ok(())
     }
 
-    pub(super) fn close(&self) -> Result<(), StorageError> {
-        self.publish()?;
-        self.checkpoint_now()
-    }
-
     /// Returns the contents of a checkpoint of the tip, or `None` while an applied block is
     /// unpublished: a checkpoint must not run ahead of the log.
     fn freeze(&self) -> Result<Option<(Arc<Pending>, Checkpoint)>, StorageError> {
-        let _tip_stays = self.tip_lock.read().unwrap_or_else(PoisonError::into_inner);
-        let tip = self.tip();
-        if tip.head.place() != self.head.borrow().place() {
+        let _tip_stays = self.inner.tip_lock.read();
+        let tip = self.inner.tip();
+        if tip.head.place() != self.inner.head.borrow().place() {
             return Ok(None);
         }
-        let Some(frozen) = self.layers.freeze() else {
+        let Some(frozen) = self.inner.layers.freeze() else {
             return Ok(None);
         };
         let log_position = self.log_position(tip.head.height());
-        Ok(Some((frozen, tip.checkpoint(&self.spec, log_position))))
+        Ok(Some((
+            frozen,
+            tip.checkpoint(&self.inner.spec, log_position),
+        )))
     }
 
     /// Returns from where on the next open reads the log after a checkpoint at this height. While blocks above it lie in the
     /// log, it must find them again.
     pub(super) fn log_position(&self, height: Height) -> u64 {
-        let (logged, scanned_from) = self.logged;
+        let (logged, scanned_from) = self.inner.logged;
         if height >= logged {
-            self.blocks.end()
+            self.inner.blocks.end()
         } else {
             scanned_from
         }
@@ -238,7 +270,7 @@ fn pacer(hurry: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
 }
 
 /// Lets a checkpoint that was written take the place of the changes in memory.
-fn show(layers: &super::Layers) -> Result<(), StoreError> {
+fn show(layers: &Layers) -> Result<(), StoreError> {
     // Index entries that are added meanwhile are in this view, or in the one that follows them.
     let _order = layers.order_views();
     let (_, base) = layers.store().base()?;

@@ -2,7 +2,7 @@
 //!
 //! [`EpochWalk`] follows the epochs up to a block whose state a peer serves, and verifies that block. [`StateCopy`] then
 //! takes the parts of its state, each verified against the state root, and writes them to a store of its own beside the
-//! chain's. [`Chain::adopt`] replaces the chain's store by it. Nothing else changes: what this node voted, sealed, promised and
+//! chain's. [`StateSync::adopt`] replaces the chain's store by it. Nothing else changes: what this node voted, sealed, promised and
 //! staged stays, and consensus begins above the block.
 //!
 //! | step | what a crash after it leaves |
@@ -17,7 +17,6 @@ mod writer;
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::PoisonError,
 };
 
 use alloy_primitives::{B256, Bytes};
@@ -39,9 +38,8 @@ use super::{
     Chain, Inner, RawBlock, StorageError, StorageOptions,
     error::RepairFault,
     follow::{FollowFault, Follower, begins_epoch},
-    lock,
+    inner::receipts_of,
     open::{STATE_FILE, drop_staged, open_store},
-    write::receipts_of,
 };
 
 /// The store of an unfinished copy in the data directory.
@@ -166,7 +164,7 @@ impl EpochWalk {
         if expected.is_some_and(|expected| expected.get(next) != Some(&block.hash())) {
             return Err(FollowFault::OutOfOrder(Height(block.header.number)).into());
         }
-        self.chain.inner.keep_epoch_block(raw, &block)?;
+        self.chain.state_sync().keep_epoch_block(raw, &block)?;
         self.epochs.push(block.header.number);
         Ok(())
     }
@@ -200,7 +198,7 @@ impl EpochWalk {
         }
         let receipts = receipts_of(&block, receipts)?;
         let path = self.chain.inner.dir.join(COPY_FILE);
-        let (store, download) = self.chain.inner.open_copy(&path, &block)?;
+        let (store, download) = self.chain.state_sync().open_copy(&path, &block)?;
         let batch_bytes = self.chain.inner.options.copy_batch_bytes;
         Ok(StateCopy {
             walk: self,
@@ -337,11 +335,17 @@ impl StateCopy {
     }
 }
 
-impl Chain {
+/// Stores the state that is copied from a peer, and adopts it. Returned by [`Chain::state_sync`].
+#[derive(Clone, Copy, Debug)]
+pub struct StateSync<'a> {
+    pub(super) inner: &'a Inner,
+}
+
+impl StateSync<'_> {
     /// Returns which state was being copied when the last process ended.
     pub fn unfinished_copy(&self) -> Option<UnfinishedCopy> {
         let path = self.inner.dir.join(COPY_FILE);
-        let saved = path.exists().then(|| self.inner.read_copy(&path)).flatten();
+        let saved = path.exists().then(|| self.read_copy(&path)).flatten();
         saved.map(|(_, saved)| UnfinishedCopy {
             height: Height(saved.height),
             peer: saved.peer,
@@ -358,8 +362,134 @@ impl Chain {
     /// Every error is final: the process must end.
     pub fn adopt(&self, copy: StateCopy) -> Result<bool, StorageError> {
         self.inner.check()?;
-        let result = self.inner.adopt(copy);
+        let result = self.try_adopt(copy);
         self.inner.keep_failure(result)
+    }
+
+    /// Opens the store of a copy; `None` when it holds none, or is damaged.
+    fn read_copy(&self, path: &Path) -> Option<(StateStore, Saved)> {
+        let store = open_store(path, &self.inner.options).ok()?;
+        let store = store
+            .with_addresses(Some(self.inner.layers.store().has_addresses()))
+            .ok()?;
+        let progress = store.copy_progress().ok().flatten()?;
+        let saved = Saved::try_from_slice(&progress).ok()?;
+        Some((store, saved))
+    }
+
+    /// Opens the store for the copy of the state at a block, and continues where an earlier process ended.
+    fn open_copy(
+        &self,
+        path: &Path,
+        block: &Block,
+    ) -> Result<(StateStore, Download), StorageError> {
+        if path.exists() {
+            if let Some((store, mut saved)) = self.read_copy(path)
+                && saved.block == block.hash().0
+            {
+                saved.download.restart();
+                return Ok((store, saved.download));
+            }
+            remove_if_there(path)?;
+        }
+        let store = open_store(path, &self.inner.options)?;
+        let store = store.with_addresses(Some(self.inner.layers.store().has_addresses()))?;
+        Ok((store, Download::new(block.header.state_root)))
+    }
+
+    /// Writes a block that begins an epoch to the log, unless this node has it: then with its receipts, which are missing
+    /// here.
+    fn keep_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), CopyFault> {
+        let height = Height(block.header.number);
+        // Nor is it added with the older blocks meanwhile: without receipts it would take the place of that one.
+        let _oldest_stays = self.inner.oldest_moves.lock();
+        // The tip stays where it is, so that consensus does not append the same block meanwhile.
+        let _tip_stays = self.inner.tip_lock.read();
+        let is_ours = height <= self.inner.tip().head.height();
+        let own = match self.inner.blocks.read(height) {
+            Ok(own) => own,
+            // Below the tip it is replaced with its receipts, by what looks for damage; above it was never written.
+            Err(BlockLogError::Damaged { .. }) if is_ours => return Ok(()),
+            Err(BlockLogError::Damaged { .. }) => None,
+            Err(error) => return Err(StorageError::from(error).into()),
+        };
+        match own {
+            Some(own) if own.block() == &raw.block[..] => Ok(()),
+            Some(_) if is_ours => Err(CopyFault::OtherChain(height)),
+            _ => Ok(self.keep_block(raw, block, None)?),
+        }
+    }
+
+    /// Writes a block to the log that this node did not execute.
+    fn keep_block(
+        &self,
+        raw: &RawBlock,
+        block: &Block,
+        receipts: Option<&[Receipt]>,
+    ) -> Result<(), StorageError> {
+        for signed in &raw.records {
+            self.inner.records.lock().put_if_absent(signed)?;
+        }
+        if let Some(signed) = raw.proof.record() {
+            self.inner.records.lock().put_if_absent(signed)?;
+        }
+        self.inner
+            .log_block(block, &raw.block, &raw.proof, receipts)
+    }
+
+    fn try_adopt(&self, mut copy: StateCopy) -> Result<bool, StorageError> {
+        self.inner.publish()?;
+        let oldest_moves = self.inner.oldest_moves.lock();
+        // Before the lock of the tip, as everywhere.
+        let mut checkpointer = self.inner.checkpointer.lock();
+        checkpointer.join()?;
+        let tip_moves = self.inner.tip_lock.write();
+        let (height, own, tip) = (
+            copy.height(),
+            self.inner.tip(),
+            copy.walk.follower.tip().clone(),
+        );
+        if height <= own.head.height() || !tip.has_passed(&own) {
+            drop(copy.writer);
+            remove_if_there(&copy.path)?;
+            return Ok(false);
+        }
+        copy.save()?;
+        let store = copy.writer.store();
+        // A record that both chains hold may be signed by a later authority here than there.
+        let tip = tip.knowing(own.head.generation);
+        self.keep_block(&copy.raw, &copy.block, copy.receipts.as_deref())?;
+        self.inner.blocks.sync()?;
+        self.inner.blocks.sync_index()?;
+        self.inner.blocks.set_oldest(height)?;
+
+        let mut last = Pending::default();
+        last.add(copy.download.finish());
+        last.epochs = copy.walk.epochs;
+        let logs = LogTerm::of_receipts(copy.receipts.as_deref().unwrap_or_default());
+        last.index(tip.head.hash, height.0, &copy.block.transactions, &logs);
+        if store.has_addresses() {
+            last.index_addresses(height.0, &copy.block.transactions);
+        }
+        let checkpoint = tip.checkpoint(
+            &self.inner.spec,
+            self.inner.checkpoints().log_position(height),
+        );
+        store.commit(&last, &checkpoint)?;
+        replace_state(&self.inner.dir)?;
+
+        let (_, base) = store.base()?;
+        self.inner.layers.replace(store, base);
+        self.inner.has_state();
+        checkpointer.restart(height.0);
+        self.inner.set_tip(tip);
+        drop(tip_moves);
+        drop(checkpointer);
+        drop(oldest_moves);
+        drop_staged(self.inner)?;
+        tracing::info!(%height, "state sync complete; backfilling older blocks in the background");
+        self.inner.publish()?;
+        Ok(true)
     }
 }
 
@@ -389,127 +519,4 @@ pub(super) fn finish_adoption(
         }
     }
     Ok(dir.join(STATE_FILE))
-}
-
-impl Inner {
-    /// Opens the store of a copy; `None` when it holds none, or is damaged.
-    fn read_copy(&self, path: &Path) -> Option<(StateStore, Saved)> {
-        let store = open_store(path, &self.options).ok()?;
-        let store = store
-            .with_addresses(Some(self.layers.store().has_addresses()))
-            .ok()?;
-        let progress = store.copy_progress().ok().flatten()?;
-        let saved = Saved::try_from_slice(&progress).ok()?;
-        Some((store, saved))
-    }
-
-    /// Opens the store for the copy of the state at a block, and continues where an earlier process ended.
-    fn open_copy(
-        &self,
-        path: &Path,
-        block: &Block,
-    ) -> Result<(StateStore, Download), StorageError> {
-        if path.exists() {
-            if let Some((store, mut saved)) = self.read_copy(path)
-                && saved.block == block.hash().0
-            {
-                saved.download.restart();
-                return Ok((store, saved.download));
-            }
-            remove_if_there(path)?;
-        }
-        let store = open_store(path, &self.options)?;
-        let store = store.with_addresses(Some(self.layers.store().has_addresses()))?;
-        Ok((store, Download::new(block.header.state_root)))
-    }
-
-    /// Writes a block that begins an epoch to the log, unless this node has it: then with its receipts, which are missing
-    /// here.
-    fn keep_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), CopyFault> {
-        let height = Height(block.header.number);
-        // Nor is it added with the older blocks meanwhile: without receipts it would take the place of that one.
-        let _oldest_stays = lock(&self.oldest_moves);
-        // The tip stays where it is, so that consensus does not append the same block meanwhile.
-        let _tip_stays = self.tip_lock.read().unwrap_or_else(PoisonError::into_inner);
-        let is_ours = height <= self.tip().head.height();
-        let own = match self.blocks.read(height) {
-            Ok(own) => own,
-            // Below the tip it is replaced with its receipts, by what looks for damage; above it was never written.
-            Err(BlockLogError::Damaged { .. }) if is_ours => return Ok(()),
-            Err(BlockLogError::Damaged { .. }) => None,
-            Err(error) => return Err(StorageError::from(error).into()),
-        };
-        match own {
-            Some(own) if own.block() == &raw.block[..] => Ok(()),
-            Some(_) if is_ours => Err(CopyFault::OtherChain(height)),
-            _ => Ok(self.keep_block(raw, block, None)?),
-        }
-    }
-
-    /// Writes a block to the log that this node did not execute.
-    fn keep_block(
-        &self,
-        raw: &RawBlock,
-        block: &Block,
-        receipts: Option<&[Receipt]>,
-    ) -> Result<(), StorageError> {
-        for signed in &raw.records {
-            lock(&self.records).put_if_absent(signed)?;
-        }
-        if let Some(signed) = raw.proof.record() {
-            lock(&self.records).put_if_absent(signed)?;
-        }
-        self.log_block(block, &raw.block, &raw.proof, receipts)
-    }
-
-    fn adopt(&self, mut copy: StateCopy) -> Result<bool, StorageError> {
-        self.publish()?;
-        let oldest_moves = lock(&self.oldest_moves);
-        // Before the lock of the tip, as everywhere.
-        let mut checkpointer = lock(&self.checkpointer);
-        checkpointer.join()?;
-        let tip_moves = self
-            .tip_lock
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        let (height, own, tip) = (copy.height(), self.tip(), copy.walk.follower.tip().clone());
-        if height <= own.head.height() || !tip.has_passed(&own) {
-            drop(copy.writer);
-            remove_if_there(&copy.path)?;
-            return Ok(false);
-        }
-        copy.save()?;
-        let store = copy.writer.store();
-        // A record that both chains hold may be signed by a later authority here than there.
-        let tip = tip.knowing(own.head.generation);
-        self.keep_block(&copy.raw, &copy.block, copy.receipts.as_deref())?;
-        self.blocks.sync()?;
-        self.blocks.sync_index()?;
-        self.blocks.set_oldest(height)?;
-
-        let mut last = Pending::default();
-        last.add(copy.download.finish());
-        last.epochs = copy.walk.epochs;
-        let logs = LogTerm::of_receipts(copy.receipts.as_deref().unwrap_or_default());
-        last.index(tip.head.hash, height.0, &copy.block.transactions, &logs);
-        if store.has_addresses() {
-            last.index_addresses(height.0, &copy.block.transactions);
-        }
-        let checkpoint = tip.checkpoint(&self.spec, self.log_position(height));
-        store.commit(&last, &checkpoint)?;
-        replace_state(&self.dir)?;
-
-        let (_, base) = store.base()?;
-        self.layers.replace(store, base);
-        self.has_state();
-        checkpointer.restart(height.0);
-        self.set_tip(tip);
-        drop(tip_moves);
-        drop(checkpointer);
-        drop(oldest_moves);
-        drop_staged(self)?;
-        tracing::info!(%height, "state sync complete; backfilling older blocks in the background");
-        self.publish()?;
-        Ok(true)
-    }
 }

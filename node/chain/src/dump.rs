@@ -127,39 +127,37 @@ pub struct DumpContents {
     pub slots: u64,
 }
 
-impl Chain {
-    /// Writes the state at the head as `geth dump` does. `genesis` is the document with its accounts. `scratch` is an empty
-    /// directory, which the caller removes.
-    ///
-    /// # Errors
-    /// When a block is missing or a disk fails: the output is of no use then.
-    pub fn dump_state(
-        &self,
-        genesis: &Path,
-        scratch: &Path,
-        out: &mut dyn Write,
-        report: &mut dyn FnMut(DumpProgress),
-    ) -> Result<DumpContents, DumpError> {
-        let oldest = self.oldest_block();
-        if !self.origin().holds_all(oldest) {
-            return Err(DumpError::Pruned { oldest });
-        }
-        if self.lacks_state() {
-            return Err(DumpError::NoState);
-        }
-        let head = self.head();
-        let height = head.header.number;
-        let preimages = replay::preimages(&self.inner, height, genesis, scratch, report)?;
-        let total = self.inner.layers.base().leaves();
-        let state = self.inner.state_at(height);
-        lines::write(
-            &state,
-            &head.header,
-            preimages.sorted()?,
-            out,
-            &mut |done| {
-                report(DumpProgress::Writing { done, total });
-            },
-        )
+/// Writes the state at the head as `geth dump` does. `genesis` is the document with its accounts. `scratch` is an empty
+/// directory, which the caller removes.
+///
+/// # Errors
+/// When a block is missing or a disk fails: the output is of no use then.
+pub fn dump_state(
+    chain: &Chain,
+    genesis: &Path,
+    scratch: &Path,
+    out: &mut dyn Write,
+    report: &mut dyn FnMut(DumpProgress),
+) -> Result<DumpContents, DumpError> {
+    let oldest = chain.oldest_block();
+    if !chain.origin().holds_all(oldest) {
+        return Err(DumpError::Pruned { oldest });
     }
+    if chain.lacks_state() {
+        return Err(DumpError::NoState);
+    }
+    let head = chain.head();
+    let height = head.header.number;
+    let preimages = replay::preimages(&chain.inner, height, genesis, scratch, report)?;
+    let total = chain.inner.layers.base().leaves();
+    let state = chain.inner.state_at(height);
+    lines::write(
+        &state,
+        &head.header,
+        preimages.sorted()?,
+        out,
+        &mut |done| {
+            report(DumpProgress::Writing { done, total });
+        },
+    )
 }

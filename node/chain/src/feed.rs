@@ -11,7 +11,7 @@ use std::{
 use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::{Chain, ServedBlock, SnapshotFileError};
+use crate::{Chain, Replacement, ServedBlock, SnapshotFileError};
 
 const FRAME_BLOCKS: usize = 1_024;
 /// A frame has no more, unless its only block does.
@@ -137,7 +137,7 @@ impl BlockFeed {
     /// When a block is damaged, or was pruned meanwhile.
     pub fn next_frame(&mut self) -> Result<Vec<u8>, SnapshotFileError> {
         if self.opening.is_none() {
-            self.opening = Some(self.chain.epoch_blocks_below(self.next)?.into());
+            self.opening = Some(self.chain.epochs().epoch_blocks_below(self.next)?.into());
         }
         let earlier = self.opening.as_mut().and_then(VecDeque::pop_front);
         let (from, count) = earlier.map_or((self.next, FRAME_BLOCKS), |height| (height, 1));
@@ -170,7 +170,7 @@ impl BlockFeed {
     fn results(&self, from: Height, count: usize) -> Result<Vec<BlockResults>, SnapshotFileError> {
         let (mut all, mut bytes) = (Vec::new(), 0);
         for height in (from.0..).take(count).map(Height) {
-            let results = self.chain.replacement(height)?.and_then(|block| {
+            let results = Replacement::read(&self.chain, height)?.and_then(|block| {
                 Some(BlockResults {
                     receipts: block.receipts?.into(),
                     failures: block.failures,

@@ -6,12 +6,12 @@ use alloy_primitives::Address;
 use axolotl_common::{
     Epoch, Frontier, Hash, Height, Member, owners::Ownership, recovery::fewest_survivors,
 };
-use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction, Unlimited};
+use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Chain, FollowFault, RawBlock, Rejection, StorageError, Timelines, ancestry, follow::Follower,
-    write::receipts_of,
+    inner::receipts_of,
 };
 
 /// The end of a copy of the chain. Archives store it.
@@ -59,6 +59,19 @@ pub struct Holdings {
     pub position: Position,
 }
 
+impl Holdings {
+    /// Returns which blocks a chain holds. Reads and verifies one block for each epoch.
+    ///
+    /// # Errors
+    /// When one of those is damaged.
+    pub fn of(chain: &Chain) -> Result<Self, ReplayError> {
+        Ok(Self {
+            oldest_block: chain.oldest_block(),
+            position: History::up_to(chain, chain.head().height())?.position(),
+        })
+    }
+}
+
 /// Verifies blocks by their certificates, without executing them.
 #[derive(Clone, Debug)]
 pub struct History(pub(crate) Follower);
@@ -67,6 +80,28 @@ impl History {
     /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
         Self(Follower::new(spec))
+    }
+
+    /// Follows the epochs up to a block.
+    pub(crate) fn up_to(chain: &Chain, head: Height) -> Result<Self, ReplayError> {
+        let mut history = Self::new(chain.spec().clone());
+        for height in chain.epochs().epoch_blocks_below(head.next())? {
+            history.follow(
+                &chain
+                    .inner
+                    .raw_block(height)?
+                    .ok_or(ReplayError::Missing(height))?,
+            )?;
+        }
+        if head > chain.origin().height() {
+            history.0.end_at(
+                &chain
+                    .inner
+                    .served_block(head)?
+                    .ok_or(ReplayError::Missing(head))?,
+            )?;
+        }
+        Ok(history)
     }
 
     /// Height of the last block.
@@ -150,56 +185,4 @@ pub enum ReplayError {
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-}
-
-impl Chain {
-    /// Returns which blocks this chain holds. Reads and verifies one block for each epoch.
-    ///
-    /// # Errors
-    /// When one of those is damaged.
-    pub fn holdings(&self) -> Result<Holdings, ReplayError> {
-        Ok(Holdings {
-            oldest_block: self.oldest_block(),
-            position: self.history_up_to(self.head().height())?.position(),
-        })
-    }
-
-    /// Follows the epochs up to a block.
-    pub(crate) fn history_up_to(&self, head: Height) -> Result<History, ReplayError> {
-        let mut history = History::new(self.spec().clone());
-        for height in self.epoch_blocks_below(head.next())? {
-            history.follow(
-                &self
-                    .inner
-                    .raw_block(height)?
-                    .ok_or(ReplayError::Missing(height))?,
-            )?;
-        }
-        if head > self.origin().height() {
-            history.0.end_at(
-                &self
-                    .inner
-                    .served_block(head)?
-                    .ok_or(ReplayError::Missing(head))?,
-            )?;
-        }
-        Ok(history)
-    }
-
-    pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
-        let heights = self.inner.layers.epoch_blocks()?.into_iter().map(Height);
-        Ok(heights.filter(|height| *height < end).collect())
-    }
-
-    /// Verifies, executes and publishes the blocks above the tip of a chain that no node runs.
-    ///
-    /// # Errors
-    /// At the first block that does not follow.
-    pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
-        for raw in blocks {
-            let block = || Block::decode(&raw.block, self.spec().chain.id, &|_| None);
-            self.apply(raw, |_| Ok(self.execute(block()?, &Unlimited)))??;
-        }
-        Ok(self.publish()?)
-    }
 }

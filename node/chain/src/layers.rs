@@ -14,7 +14,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::{Range, RangeInclusive},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::Arc,
 };
 
 use alloy_primitives::{Address, B256, Bytes, U256};
@@ -26,6 +26,7 @@ use axolotl_storage::state_store::{
     Base, Changed, LogTerm, Order, Past, Pending, Reverse, StateStore, StoreError, TxPlace,
     diff_bytes,
 };
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::trie_cache::CachedBase;
 
@@ -144,12 +145,12 @@ impl Layers {
 
     /// Keeps others from replacing the view of the last checkpoint. Taken before the view is.
     pub(super) fn order_views(&self) -> MutexGuard<'_, ()> {
-        self.views.lock().unwrap_or_else(PoisonError::into_inner)
+        self.views.lock()
     }
 
     /// The store below.
     pub(super) fn store(&self) -> Arc<StateStore> {
-        Arc::clone(&self.store.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.store.read())
     }
 
     /// Replaces everything by the state in another store. No checkpoint may be under way.
@@ -158,11 +159,8 @@ impl Layers {
         let (store, inner) = (new.store.into_inner(), new.inner.into_inner());
         let mut current = self.write();
         let old = (
-            std::mem::replace(
-                &mut *self.store.write().unwrap_or_else(PoisonError::into_inner),
-                store.unwrap_or_else(PoisonError::into_inner),
-            ),
-            std::mem::replace(&mut *current, inner.unwrap_or_else(PoisonError::into_inner)),
+            std::mem::replace(&mut *self.store.write(), store),
+            std::mem::replace(&mut *current, inner),
         );
         drop(current);
         drop(old);
@@ -185,11 +183,11 @@ impl Layers {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Inner> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner)
+        self.inner.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Inner> {
-        self.inner.write().unwrap_or_else(PoisonError::into_inner)
+        self.inner.write()
     }
 
     /// Oldest height whose state is there.

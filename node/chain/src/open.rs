@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Instant,
 };
 
@@ -24,20 +24,22 @@ use axolotl_storage::{
     replaced_state::{Replaced, is_legacy},
     state_store::{Base, Pending, StateStore, StoreError},
 };
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    GenesisState, Inner, Replay, StorageError, StorageOptions, StoredBlock, Tip,
+    GenesisState, Inner, Replay, StorageError, StorageOptions, StoredBlock,
     cache::BlockCache,
     checkpoint::Checkpointer,
     copy::finish_adoption,
+    epochs::Tip,
     error::{FatalFault, ReplayFault, Unusable},
+    format::follow_format,
+    inner::{MAX_NOTED, damaged},
     layers::{Layers, StateAt},
-    lock,
     metrics::ChainMetrics,
     oldest,
     records::{RecordStore, Staging, reached},
-    write::{MAX_NOTED, damaged},
 };
 
 /// Why opening ended.
@@ -254,7 +256,7 @@ fn open_over(
         metrics: ChainMetrics::default(),
         genesis: Arc::new(genesis_block(spec)),
     };
-    inner.follow_format()?;
+    follow_format(&inner)?;
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
@@ -405,10 +407,7 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
         };
         let failed = |why: ReplayFault| StorageError::Replay { height, why };
         restore_record(inner, &stored.block)?;
-        let tip_moves = inner
-            .tip_lock
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let tip_moves = inner.tip_lock.write();
         let executed = inner
             .execute(stored.block, &Unlimited)
             .map_err(|error| match error {
@@ -431,16 +430,18 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
             inner.blocks.sync()?;
         }
         if let Some(signed) = proof.record() {
-            lock(&inner.records).put_if_absent(signed)?;
+            inner.records.lock().put_if_absent(signed)?;
         }
         inner.apply(executed, proof)?;
         drop(tip_moves);
         // The log was synced when it was opened.
         take_up_records(inner)?;
-        inner.follow_format()?;
+        follow_format(inner)?;
         let size = inner.layers.size();
-        if size.bytes >= inner.overlay_bytes() || size.blocks >= inner.options.checkpoint_blocks {
-            inner.checkpoint_now()?;
+        if size.bytes >= inner.checkpoints().overlay_bytes()
+            || size.blocks >= inner.options.checkpoint_blocks
+        {
+            inner.checkpoints().write_now()?;
         }
         height = height.next();
     }
@@ -472,7 +473,7 @@ pub(super) fn resume_replay(inner: &Inner) -> Result<bool, StorageError> {
 /// Activates the stored records whose base is the tip, and publishes the tip.
 fn take_up_records(inner: &Inner) -> Result<(), StorageError> {
     let mut tip = inner.tip();
-    for signed in lock(&inner.records).at(tip.head.height(), usize::MAX)? {
+    for signed in inner.records.lock().at(tip.head.height(), usize::MAX)? {
         if tip.awaits(&signed.record) {
             tip = tip.under(&inner.spec, signed);
         }
@@ -487,7 +488,7 @@ fn restore_record(inner: &Inner, block: &Block) -> Result<(), StorageError> {
     let tip = inner.tip();
     match block.record() {
         Some(signed) if signed.record.kind.stands_alone() && tip.awaits(&signed.record) => {
-            lock(&inner.records).put_if_absent(&signed)?;
+            inner.records.lock().put_if_absent(&signed)?;
             inner.set_tip(tip.under(&inner.spec, Arc::new(signed)));
             Ok(())
         }
@@ -498,7 +499,7 @@ fn restore_record(inner: &Inner, block: &Block) -> Result<(), StorageError> {
 /// Removes what was staged for an epoch that is in force or was passed over.
 pub(super) fn drop_staged(inner: &Inner) -> Result<(), StorageError> {
     let in_force = inner.tip().head.validators.epoch();
-    let mut staging = lock(&inner.staging);
+    let mut staging = inner.staging.lock();
     match staging.get() {
         Some(staged) if staged.draft.number <= in_force => staging.clear(),
         _ => Ok(()),

@@ -63,19 +63,19 @@ fn prove(
     })
 }
 
-impl Chain {
+impl AccountProof {
     /// Proves an account and some of its slots against the state root of a block.
     ///
     /// # Errors
     /// When the state of the block is not available, or its tries would take too long to compute.
-    pub fn prove(
-        &self,
+    pub fn new(
+        chain: &Chain,
         height: Height,
         address: &Address,
         slots: &[U256],
-    ) -> Result<AccountProof, StateUnavailable> {
-        self.state(height)?;
-        let state = self.inner.state_at(height.0);
+    ) -> Result<Self, StateUnavailable> {
+        chain.state(height)?;
+        let state = chain.inner.state_at(height.0);
         state.with_tries(|state| prove(state, address, slots))
     }
 }

@@ -16,56 +16,13 @@ use axolotl_ledger::{
 use axolotl_storage::block_log::{BlockRecord, RecordFault, split_receipts};
 
 use super::{
-    Chain, StorageError, StoredBlock, lock,
+    Chain, StorageError, StoredBlock,
+    inner::damaged,
     open::{proof_of, transactions_in},
-    write::damaged,
 };
 
 /// A block of up to so many transactions is decoded and cached: reading it in part would save little.
 pub(super) const FEW_TRANSACTIONS: usize = 8;
-
-impl Chain {
-    /// As [`Chain::block`], for a caller that needs only parts of the block.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`] when its record is.
-    pub fn block_reader(&self, height: Height) -> Result<Option<BlockReader>, StorageError> {
-        if height == self.origin().height() || height > self.head().height() {
-            return Ok(self.block(height)?.map(BlockReader::from));
-        }
-        match self.cached_block(height) {
-            Some(block) => Ok(Some(block.into())),
-            None => self.inner.note_damage(self.reader_from_log(height)),
-        }
-    }
-
-    fn reader_from_log(&self, height: Height) -> Result<Option<BlockReader>, StorageError> {
-        let Some(record) = self.inner.blocks.read(height)? else {
-            return Ok(None);
-        };
-        let is_small = match record.raw_senders().len() {
-            // Decoding a backfilled block would recover every sender.
-            0 => !transactions_in(&record).is_ok_and(|all| !all.is_empty()),
-            senders => senders <= FEW_TRANSACTIONS,
-        };
-        let is_whole = is_small || lock(&self.inner.cache).note_partial_read(height.0);
-        if is_whole {
-            let block = Arc::new(self.inner.decoded(&record)?);
-            lock(&self.inner.cache).insert(Arc::clone(&block));
-            return Ok(Some(block.into()));
-        }
-        let header = record.header().map_err(|why| damaged(&record, why))?;
-        let hash = header.hash_slow();
-        proof_of(&record, header.number, hash).map_err(|why| damaged(&record, why))?;
-        let encoded = EncodedBlock {
-            chain: self.clone(),
-            record,
-            header,
-            hash,
-        };
-        Ok(Some(BlockReader(BlockForm::Encoded(Box::new(encoded)))))
-    }
-}
 
 /// The position of a log in its block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +52,47 @@ impl From<Arc<StoredBlock>> for BlockReader {
 }
 
 impl BlockReader {
+    /// As [`Chain::block`], for a caller that needs only parts of the block.
+    ///
+    /// # Errors
+    /// [`StorageError::Damaged`] when its record is.
+    pub fn new(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
+        if height == chain.origin().height() || height > chain.head().height() {
+            return Ok(chain.block(height)?.map(Self::from));
+        }
+        match chain.cached_block(height) {
+            Some(block) => Ok(Some(block.into())),
+            None => chain.inner.note_damage(Self::from_log(chain, height)),
+        }
+    }
+
+    fn from_log(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
+        let Some(record) = chain.inner.blocks.read(height)? else {
+            return Ok(None);
+        };
+        let is_small = match record.raw_senders().len() {
+            // Decoding a backfilled block would recover every sender.
+            0 => !transactions_in(&record).is_ok_and(|all| !all.is_empty()),
+            senders => senders <= FEW_TRANSACTIONS,
+        };
+        let is_whole = is_small || chain.inner.cache.lock().note_partial_read(height.0);
+        if is_whole {
+            let block = Arc::new(chain.inner.decoded(&record)?);
+            chain.inner.cache.lock().insert(Arc::clone(&block));
+            return Ok(Some(block.into()));
+        }
+        let header = record.header().map_err(|why| damaged(&record, why))?;
+        let hash = header.hash_slow();
+        proof_of(&record, header.number, hash).map_err(|why| damaged(&record, why))?;
+        let encoded = EncodedBlock {
+            chain: chain.clone(),
+            record,
+            header,
+            hash,
+        };
+        Ok(Some(Self(BlockForm::Encoded(Box::new(encoded)))))
+    }
+
     /// Returns the header of the block.
     pub fn header(&self) -> &Header {
         match &self.0 {

@@ -16,23 +16,22 @@
 //!
 //! When the chain is opened, the store of records and the tip are completed from the block log.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
     BlockProof, EpochRecord, Hash, Height, SignedRecord,
     recovery::{
-        Adopted, Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, PlaceError, Sets,
+        Adopted, Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, PlaceError,
         place_draft, place_record,
     },
 };
 use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
 
 use super::{
-    Chain, FatalFault, Inner, StorageError, StoredBlock,
+    FatalFault, Inner, StorageError, StoredBlock,
     epochs::{self, Tip},
     follow::undecodable,
-    lock,
 };
 
 /// Why a record was not activated, or a draft not staged. The chain is unchanged.
@@ -68,7 +67,13 @@ impl From<StorageError> for RecordError {
     }
 }
 
-impl Chain {
+/// Stages and activates recovery and forced records. Returned by [`Chain::recovery`](crate::Chain::recovery).
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveryRecords<'a> {
+    pub(super) inner: &'a Inner,
+}
+
+impl RecoveryRecords<'_> {
     /// Puts a recovery or forced record into force. `block` is the encoded block that it adopts, if the
     /// caller has it; else the staged one is used. Everything appended is published first; the record
     /// (and the adopted block) is durable before the head shows it, and what was staged is cleared after.
@@ -83,7 +88,7 @@ impl Chain {
         block: Option<&[u8]>,
     ) -> Result<Activated, RecordError> {
         self.inner.check()?;
-        let result = self.inner.activate(record, block);
+        let result = self.try_activate(record, block);
         if let Err(RecordError::Storage(error)) = &result {
             self.inner.note_failure(error);
         }
@@ -106,7 +111,7 @@ impl Chain {
         block: Option<&[u8]>,
     ) -> Result<(), RecordError> {
         self.inner.check()?;
-        let result = self.inner.stage(ballot, draft, block);
+        let result = self.try_stage(ballot, draft, block);
         if let Err(RecordError::Storage(error)) = &result {
             self.inner.note_failure(error);
         }
@@ -115,12 +120,12 @@ impl Chain {
 
     /// Returns the staged draft; it survives a restart, until a record is in force.
     pub fn staged(&self) -> Option<Arc<Staged>> {
-        lock(&self.inner.staging).get()
+        self.inner.staging.lock().get()
     }
 
     /// The newest recovery or forced record of this chain.
     pub fn newest_record(&self) -> Option<Arc<SignedRecord>> {
-        lock(&self.inner.records).newest()
+        self.inner.records.lock().newest()
     }
 
     /// Returns the stored recovery, forced and restart records whose base is at this height or above. After a lost tail, some are not
@@ -129,43 +134,32 @@ impl Chain {
     /// # Errors
     /// When the disk fails.
     pub fn records_since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        lock(&self.inner.records).since(base)
+        self.inner.records.lock().since(base)
     }
 
     /// Shows the chain up to its tip as the checks of records see it.
     pub fn with_view<T>(&self, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
-        self.inner.with_view(&self.inner.tip(), look)
+        self.with_view_at(&self.inner.tip(), look)
     }
 
-    /// The validator sets of the epochs of this chain, the newest last: the one in force, and as many
-    /// before it as [`KNOWN_EPOCHS`](axolotl_common::recovery::KNOWN_EPOCHS) allows.
-    pub fn sets(&self) -> Arc<Sets> {
-        self.inner.tip().sets
-    }
-}
-
-impl Inner {
-    fn activate(
+    fn try_activate(
         &self,
         signed: &SignedRecord,
         given: Option<&[u8]>,
     ) -> Result<Activated, RecordError> {
         let record = &signed.record;
-        self.publish()?;
-        let tip_moves = self
-            .tip_lock
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        let tip = self.tip();
+        self.inner.publish()?;
+        let tip_moves = self.inner.tip_lock.write();
+        let tip = self.inner.tip();
         let base = record.handover.as_ref().map(|handover| handover.base);
-        let staged = lock(&self.staging).get();
+        let staged = self.inner.staging.lock().get();
         let staged = staged.as_ref().and_then(|staged| {
             let same = staged.draft.handover.as_ref().map(|h| h.base) == base;
             let block = staged.block.as_ref().filter(|_| same)?;
             Some(&block[..])
         });
-        let placed = self.with_view(&tip, |view| {
-            let ledger = Ledger { chain: self };
+        let placed = self.with_view_at(&tip, |view| {
+            let ledger = Ledger { chain: self.inner };
             place_record(view, signed, given.or(staged), &ledger)
         })?;
         let Some(placed) = placed else {
@@ -176,14 +170,15 @@ impl Inner {
         match placed.adopted {
             Some(executed) => {
                 let proof = BlockProof::Record(Box::new((*signed).clone()));
-                self.log(&executed, &proof)?;
-                self.blocks.sync().map_err(StorageError::from)?;
-                lock(&self.records).put(&signed)?;
-                self.apply(executed, proof)?;
+                self.inner.log(&executed, &proof)?;
+                self.inner.blocks.sync().map_err(StorageError::from)?;
+                self.inner.records.lock().put(&signed)?;
+                self.inner.apply(executed, proof)?;
             }
             None => {
-                lock(&self.records).put(&signed)?;
-                self.set_tip(tip.under(&self.spec, Arc::clone(&signed)));
+                self.inner.records.lock().put(&signed)?;
+                self.inner
+                    .set_tip(tip.under(&self.inner.spec, Arc::clone(&signed)));
             }
         }
         drop(tip_moves);
@@ -192,29 +187,29 @@ impl Inner {
             block = ?base, adopted = adopts,
             "a record that was not decided by consensus is now in force"
         );
-        self.publish()?;
-        lock(&self.staging).clear()?;
-        let adopted = adopts.then(|| lock(&self.cache).get(record.base_height.0));
+        self.inner.publish()?;
+        self.inner.staging.lock().clear()?;
+        let adopted = adopts.then(|| self.inner.cache.lock().get(record.base_height.0));
         Ok(Activated::Now {
             adopted: adopted.flatten(),
         })
     }
 
-    fn stage(
+    fn try_stage(
         &self,
         ballot: Ballot,
         draft: &EpochRecord,
         given: Option<&[u8]>,
     ) -> Result<(), RecordError> {
-        self.publish()?;
-        let staged = lock(&self.staging).get().map(|staged| staged.ballot);
-        let _tip_stays = self.tip_lock.read().unwrap_or_else(PoisonError::into_inner);
-        let placed = self.with_view(&self.tip(), |view| {
-            let ledger = Ledger { chain: self };
+        self.inner.publish()?;
+        let staged = self.inner.staging.lock().get().map(|staged| staged.ballot);
+        let _tip_stays = self.inner.tip_lock.read();
+        let placed = self.with_view_at(&self.inner.tip(), |view| {
+            let ledger = Ledger { chain: self.inner };
             place_draft(view, (ballot, staged), draft, given, &ledger)
         })?;
         let block = placed.adopted.map(|executed| executed.bytes);
-        Ok(lock(&self.staging).put(Staged {
+        Ok(self.inner.staging.lock().put(Staged {
             ballot,
             draft: draft.clone(),
             block,
@@ -222,12 +217,12 @@ impl Inner {
     }
 
     /// Shows the chain up to `tip` as the placing of records sees it.
-    fn with_view<T>(&self, tip: &Tip, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
+    fn with_view_at<T>(&self, tip: &Tip, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
         let block_at = |height| {
-            let block = self.raw_block(height).ok().flatten();
+            let block = self.inner.raw_block(height).ok().flatten();
             block.and_then(|raw| raw.proof.block())
         };
-        look(&tip.view(&self.spec, &block_at))
+        look(&tip.view(&self.inner.spec, &block_at))
     }
 }
 

@@ -3,20 +3,23 @@
 //! The state store's index says which block belongs at a height, and the last block that began an epoch says who may prove it. So a
 //! repair reads no other block, however old the chain is.
 
-use std::sync::{Arc, PoisonError};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{BlockProof, BlockRanges, Hash, Height, ValidatorSet};
+use axolotl_common::{BlockProof, BlockRanges, Hash, Height};
 use axolotl_ledger::{Block, Receipt, execution::reexecute_block, failures};
-use axolotl_storage::{block_log::encode_receipts, state_store::LogTerm};
+use axolotl_storage::{
+    block_log::{BlockLog, encode_receipts},
+    state_store::{LogTerm, ScrubCursor},
+};
+use tokio::sync::watch;
 
 use super::{
     Chain, StorageError,
     epochs::{is_signed, set_of},
     error::RepairFault,
     follow::has_body,
-    lock,
-    write::receipts_of,
+    inner::{damaged, receipts_of},
 };
 
 /// Most records that one search for a block without receipts reads.
@@ -36,6 +39,30 @@ pub struct Replacement {
 }
 
 impl Replacement {
+    /// Reads a block as it is passed to another node; `None` if it is not here.
+    ///
+    /// # Errors
+    /// When its record is damaged, or the log fails.
+    pub fn read(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
+        Self::from_log(&chain.inner.blocks, height)
+    }
+
+    pub(super) fn from_log(log: &BlockLog, height: Height) -> Result<Option<Self>, StorageError> {
+        let Some(record) = log.read(height)? else {
+            return Ok(None);
+        };
+        let receipts = record.encoded_receipts().unwrap_or_default();
+        Ok(Some(Self {
+            block: record.block().to_vec().into(),
+            proof: record.proof().map_err(|why| damaged(&record, why))?,
+            receipts: (!record.lacks_receipts()).then(|| receipts.to_vec().into()),
+            failures: match receipts.is_empty() {
+                true => None,
+                false => log.failures(height)?,
+            },
+        }))
+    }
+
     /// Reads and checks the receipts, and adds the failures if they fit.
     pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
         let mut receipts = receipts_of(block, self.receipts.as_ref())?;
@@ -49,37 +76,36 @@ impl Replacement {
     }
 }
 
-impl Chain {
-    /// Returns the validators that governed a height up to the head.
-    ///
-    /// # Errors
-    /// [`StorageError::Damaged`] when the block that began their epoch must be repaired first.
-    pub fn validators_at(&self, height: Height) -> Result<ValidatorSet, StorageError> {
-        let (spec, below) = (self.spec(), Height(height.0.saturating_sub(1)));
-        let between = lock(&self.inner.records).at(below, usize::MAX)?.pop();
-        if let Some(signed) = between {
-            return Ok(set_of(spec, &signed.record));
-        }
-        let began = self.epoch_blocks_below(height)?.pop();
-        let began = began
-            .map(|height| self.block(height))
-            .transpose()?
-            .flatten();
-        let record = began.and_then(|stored| {
-            let adopting = stored.proof.as_ref().and_then(BlockProof::record);
-            adopting.cloned().or_else(|| stored.block.record())
-        });
-        Ok(set_of(
-            spec,
-            &record.map_or_else(|| spec.genesis.epoch(), |signed| signed.record),
-        ))
+/// Tracks damage in the block log and the state store, and repairs blocks. Returned by [`Chain::repairs`].
+#[derive(Clone, Copy, Debug)]
+pub struct Repairs<'a> {
+    pub(super) chain: &'a Chain,
+}
+
+impl Repairs<'_> {
+    /// Subscribes to the heights of blocks that were found damaged and have not been repaired yet.
+    pub fn damaged(&self) -> watch::Receiver<BTreeSet<Height>> {
+        self.chain.inner.damaged.subscribe()
+    }
+
+    /// Notes that a block was found damaged or lost.
+    pub fn note_damage_found(&self) {
+        self.chain.inner.note_damage_found();
+    }
+
+    /// Returns when that last happened in this process, even if the block is repaired by now.
+    pub fn damage_found(&self) -> Option<Instant> {
+        *self.chain.inner.damage_found.lock()
     }
 
     /// Adds the receipts to a copy of a block, by executing it without a time limit: the caller has verified that it is final.
     /// Returns `None` if that fails, as it does when the state below the block is no longer kept.
     pub fn with_receipts(&self, block: Bytes, proof: BlockProof) -> Option<Replacement> {
-        let spec = self.spec();
-        let state = self.state(Height(proof.height().0.checked_sub(1)?)).ok()?;
+        let spec = self.chain.spec();
+        let state = self
+            .chain
+            .state(Height(proof.height().0.checked_sub(1)?))
+            .ok()?;
         let decoded = Block::decode(&block, spec.chain.id, &|_| None).ok()?;
         let receipts = reexecute_block(spec, &decoded, &*state).ok()?.receipts;
         Some(Replacement {
@@ -93,27 +119,27 @@ impl Chain {
     /// Replaces the damaged record of a block.
     ///
     /// # Errors
-    /// [`StorageError::Repair`] when this is not that block of this chain, or not proven, and as [`Self::validators_at`]. Nothing is
-    /// changed then.
+    /// [`StorageError::Repair`] when this is not that block of this chain, or not proven, and as
+    /// [`EpochHistory::validators_at`](crate::EpochHistory::validators_at). Nothing is changed then.
     pub fn repair(&self, height: Height, replacement: &Replacement) -> Result<(), StorageError> {
-        self.inner.check()?;
+        self.chain.inner.check()?;
         let repaired = self
             .verified(height, replacement)
             .and_then(|block| self.rewrite(&block, replacement));
-        self.inner.keep_failure(repaired)
+        self.chain.inner.keep_failure(repaired)
     }
 
     fn verified(&self, height: Height, replacement: &Replacement) -> Result<Block, StorageError> {
         let refused = |why: RepairFault| StorageError::Repair { height, why };
-        let (spec, proof) = (self.spec(), &replacement.proof);
+        let (spec, proof) = (self.chain.spec(), &replacement.proof);
         let block = Block::decode(&replacement.block, spec.chain.id, &|_| None)
             .map_err(|e| refused(e.into()))?;
         let hash = block.hash();
-        let indexed = self.inner.layers.block(&hash)?;
+        let indexed = self.chain.inner.layers.block(&hash)?;
         // The index lacks a block that began an epoch until the blocks around it are fetched. Its proof is enough.
         let is_expected = match indexed {
             Some(known) => known == height.0,
-            None => height < self.oldest_block() || self.may_never_have_held(height)?,
+            None => height < self.chain.oldest_block() || self.may_never_have_held(height)?,
         };
         if block.header.number != height.0 || !is_expected {
             return Err(refused(RepairFault::OtherBlock(hash)));
@@ -130,18 +156,18 @@ impl Chain {
             .filter(|signed| indexed.is_some() && signed.record.kind.stands_alone())
         {
             Some(signed) => set_of(spec, &signed.record),
-            None => self.validators_at(height)?,
+            None => self.chain.epochs().validators_at(height)?,
         };
         match proof {
             BlockProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, &validators)
                 .map_err(|why| refused(why.into()))?,
             BlockProof::Record(signed)
-                if is_signed(spec, &validators, self.sets().values(), signed) => {}
+                if is_signed(spec, &validators, self.chain.sets().values(), signed) => {}
             BlockProof::Record(_) => return Err(refused(RepairFault::OtherProof)),
         }
 
-        if indexed.is_none() && height >= self.oldest_block() {
+        if indexed.is_none() && height >= self.chain.oldest_block() {
             self.give_up_claim(height, hash)?;
         }
         Ok(block)
@@ -151,7 +177,7 @@ impl Chain {
     /// wrong, and not the peer: a node that joined by state sync and lost its whole block log no
     /// longer knows where its blocks began.
     fn may_never_have_held(&self, height: Height) -> Result<bool, StorageError> {
-        Ok(height < self.head().height() && !self.inner.blocks.has(height)?)
+        Ok(height < self.chain.head().height() && !self.chain.inner.blocks.has(height)?)
     }
 
     /// Raises the oldest block above a final block that the index lacks, so that backfill fetches
@@ -162,7 +188,7 @@ impl Chain {
     fn give_up_claim(&self, height: Height, hash: B256) -> Result<(), StorageError> {
         // Without the next block the proof is enough, as it is below the oldest block. Backfill
         // compares the hashes later.
-        let child = match self.block(height.next()) {
+        let child = match self.chain.block(height.next()) {
             Err(StorageError::Damaged { .. }) => None,
             read => read?,
         };
@@ -171,19 +197,23 @@ impl Chain {
             return Err(StorageError::Repair { height, why });
         }
 
-        let _oldest_moves = lock(&self.inner.oldest_moves);
-        let oldest = height.next().max(self.oldest_block());
+        let _oldest_moves = self.chain.inner.oldest_moves.lock();
+        let oldest = height.next().max(self.chain.oldest_block());
         tracing::debug!(%oldest, "this node never held the blocks below this one; backfilling them");
-        Ok(self.inner.blocks.set_oldest(oldest)?)
+        Ok(self.chain.inner.blocks.set_oldest(oldest)?)
     }
 
     fn rewrite(&self, block: &Block, replacement: &Replacement) -> Result<(), StorageError> {
-        let (inner, height, proof) = (&self.inner, Height(block.header.number), &replacement.proof);
+        let (inner, height, proof) = (
+            &self.chain.inner,
+            Height(block.header.number),
+            &replacement.proof,
+        );
         let receipts = replacement
             .receipts_of(block)
             .map_err(|why| StorageError::Repair { height, why })?;
         // Old blocks that are dropped meanwhile would take the damaged record along.
-        let _oldest_stays = lock(&inner.oldest_moves);
+        let _oldest_stays = inner.oldest_moves.lock();
         let (marks, this) = (inner.blocks.marks(), BlockRanges::of(height, height));
         // A record with a bad certificate has good receipts, perhaps the last ones.
         let own = || inner.stored(height).ok()?.filter(|own| !own.receipts_lost);
@@ -196,13 +226,10 @@ impl Chain {
             Some(_) => {}
         }
         // Keeps the tip where it is, so that a checkpoint does not fall between record and index.
-        let _tip_stays = inner
-            .tip_lock
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _tip_stays = inner.tip_lock.read();
         inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
         inner.blocks.sync()?;
-        lock(&inner.cache).remove(height.0);
+        inner.cache.lock().remove(height.0);
         if receipts.is_some() {
             marks.note_with_receipts(&this)?;
         }
@@ -221,8 +248,13 @@ impl Chain {
 
     /// Returns a superset of the held blocks that are known to lack their receipts.
     pub fn without_receipts(&self) -> BlockRanges {
-        let held = BlockRanges::of(self.oldest_block(), self.head().height());
-        self.inner.blocks.marks().without_receipts().within(&held)
+        let held = BlockRanges::of(self.chain.oldest_block(), self.chain.head().height());
+        self.chain
+            .inner
+            .blocks
+            .marks()
+            .without_receipts()
+            .within(&held)
     }
 
     /// Returns the highest of these blocks that lacks its receipts, and unmarks those above it. Reads a bounded number of
@@ -234,7 +266,10 @@ impl Chain {
         &self,
         among: &BlockRanges,
     ) -> Result<Option<Height>, StorageError> {
-        let (blocks, _oldest_stays) = (&self.inner.blocks, lock(&self.inner.oldest_moves));
+        let (blocks, _oldest_stays) = (
+            &self.chain.inner.blocks,
+            self.chain.inner.oldest_moves.lock(),
+        );
         let marked = self.without_receipts().within(among);
         let heights = marked
             .iter()
@@ -255,7 +290,27 @@ impl Chain {
 
     /// Whether the block log has lost the head's block, so that the checkpoint is above the log.
     pub fn has_lost_head(&self) -> bool {
-        let head = self.head();
-        head.certificate.is_none() && self.inner.raw_block(head.height()).is_err()
+        let head = self.chain.head();
+        head.certificate.is_none() && self.chain.inner.raw_block(head.height()).is_err()
+    }
+
+    /// Reads about `bytes` of the state store, which checks what it reads. Returns where to continue, or `None` at its end.
+    ///
+    /// # Errors
+    /// When the store is damaged or fails: the process must end, and builds it again at its next start.
+    pub fn scrub_store(
+        &self,
+        from: ScrubCursor,
+        bytes: usize,
+    ) -> Result<Option<ScrubCursor>, StorageError> {
+        Ok(self.chain.inner.layers.store().scrub(from, bytes)?)
+    }
+
+    /// Checks that no reader has met damage in the state store. Reads nothing itself.
+    ///
+    /// # Errors
+    /// When one has: the process must end, as for [`Self::scrub_store`].
+    pub fn check_store(&self) -> Result<(), StorageError> {
+        Ok(self.chain.inner.layers.store().check_damage()?)
     }
 }

@@ -5,9 +5,7 @@ use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::{Block, block::requests_hash, read_header};
 use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
-use super::{
-    Chain, ScrubCursor, StorageError, certificates::ProofCheck, lock, open::decode, write::damaged,
-};
+use super::{Chain, StorageError, certificates::ProofCheck, inner::damaged, open::decode};
 
 /// A pass over the block log.
 #[derive(Clone, Debug)]
@@ -22,32 +20,10 @@ pub struct Scrub {
 pub enum Scrubbed {
     /// The block is undamaged; its record has so many bytes.
     Whole(usize),
-    /// The block of this height is damaged; see [`Chain::repair`].
+    /// The block of this height is damaged; see [`Repairs::repair`](crate::Repairs::repair).
     Damaged(Height),
     /// Every block up to the head was read.
     End,
-}
-
-impl Chain {
-    /// Reads about `bytes` of the state store, which checks what it reads. Returns where to continue, or `None` at its end.
-    ///
-    /// # Errors
-    /// When the store is damaged or fails: the process must end, and builds it again at its next start.
-    pub fn scrub_store(
-        &self,
-        from: ScrubCursor,
-        bytes: usize,
-    ) -> Result<Option<ScrubCursor>, StorageError> {
-        Ok(self.inner.layers.store().scrub(from, bytes)?)
-    }
-
-    /// Checks that no reader has met damage in the state store. Reads nothing itself.
-    ///
-    /// # Errors
-    /// When one has: the process must end, as for [`Chain::scrub_store`].
-    pub fn check_store(&self) -> Result<(), StorageError> {
-        Ok(self.inner.layers.store().check_damage()?)
-    }
 }
 
 impl Scrub {
@@ -135,7 +111,7 @@ impl Scrub {
         let proof = record.proof().map_err(failed)?;
         let inner = &self.chain.inner;
         if let Some(signed) = proof.record() {
-            lock(&inner.records).put_if_absent(signed)?;
+            inner.records.lock().put_if_absent(signed)?;
         }
         if header.requests_hash == Some(self.no_requests) {
             return Ok(());
@@ -147,7 +123,7 @@ impl Scrub {
             .record()
             .filter(|signed| signed.record.kind.stands_alone())
         {
-            lock(&inner.records).put_if_absent(&signed)?;
+            inner.records.lock().put_if_absent(&signed)?;
         }
         Ok(())
     }

@@ -11,12 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::{BlockProof, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES};
+use axolotl_common::{BlockProof, Height, SignedRecord};
 use axolotl_ledger::snapshot::{Part, PartLimits, PartRequest, read_part};
 use axolotl_storage::state_store::Base;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{Chain, Inner, RawBlock, StorageError, lock, priority::at_low_priority};
+use super::{Chain, RawBlock, StorageError, priority::at_low_priority};
 
 /// Checkpoints that are served at a time; further nodes ask elsewhere. The oldest view alone decides how far the file of the
 /// store grows. As many nodes copy as a machine serves without being slower for the chain.
@@ -227,151 +227,122 @@ impl Served {
     }
 }
 
-impl Inner {
-    /// Returns a block as it is served with its state: with the records above it, if there are any.
-    pub(super) fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
-        let mut block = self.raw_block(height)?;
-        let above = lock(&self.records).at(height, MAX_RECORDS_AHEAD_BYTES)?;
-        if let Some(block) = block.as_mut().filter(|_| !above.is_empty()) {
-            // The others come with the blocks that begin epochs.
-            block.records = above;
+/// Answers a node that copies the state; `None` when it has to begin again, here or elsewhere. The first answer may wait
+/// for a checkpoint.
+///
+/// # Errors
+/// When the store or the block log cannot be read.
+pub fn serve_snapshot(
+    chain: &Chain,
+    request: &SnapshotRequest,
+    requester: Requester,
+) -> Result<Option<SnapshotAnswer>, StorageError> {
+    let now = Instant::now();
+    let at = |head: Height| chain.inner.served.lock().advance(head, requester, now);
+    match request {
+        SnapshotRequest::Head(wanted) => {
+            let served = || chain.inner.served.lock();
+            let base = match wanted.and_then(|height| served().at(height, requester, now)) {
+                Some(known) => Some(known),
+                None => {
+                    await_recent_checkpoint(chain)?;
+                    let newest = chain.inner.layers.base();
+                    if newest.height() == chain.origin().height().0 {
+                        // The node asks again, and must not wait for the first periodic checkpoint.
+                        chain.checkpoints().request(chain.head().height())?;
+                        return Ok(None);
+                    }
+                    served().begin(&newest, requester, Instant::now())
+                }
+            };
+            let Some(base) = base else {
+                return Ok(None);
+            };
+            let block = chain.inner.served_block(Height(base.height()))?;
+            let newest = chain.inner.served_block(chain.head().height())?;
+            let epoch = |block: Option<&RawBlock>| block.map(|block| block.epoch(chain.spec()));
+            // A node that joins takes no state of an epoch that has ended: it asks again. The checkpoint does not wait for
+            // the next block: a chain without a quorum has none before such nodes have joined.
+            if epoch(block.as_ref()) < epoch(newest.as_ref()) {
+                chain.inner.check()?;
+                chain.inner.checkpointer.lock().want();
+                chain
+                    .inner
+                    .keep_failure(chain.checkpoints().start_if_due())?;
+            }
+            Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
         }
-        Ok(block)
+        SnapshotRequest::Failures(_) => serve_from(chain, &chain.inner.layers.base(), request),
+        SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
+            at(*head).map_or(Ok(None), |base| serve_from(chain, &base, request))
+        }
     }
 }
 
-impl Chain {
-    /// Answers a node that copies the state; `None` when it has to begin again, here or elsewhere. The first answer may wait
-    /// for a checkpoint.
-    ///
-    /// # Errors
-    /// When the store or the block log cannot be read.
-    pub fn serve_snapshot(
-        &self,
-        request: &SnapshotRequest,
-        requester: Requester,
-    ) -> Result<Option<SnapshotAnswer>, StorageError> {
-        let now = Instant::now();
-        let at = |head: Height| lock(&self.inner.served).advance(head, requester, now);
-        match request {
-            SnapshotRequest::Head(wanted) => {
-                let served = || lock(&self.inner.served);
-                let base = match wanted.and_then(|height| served().at(height, requester, now)) {
-                    Some(known) => Some(known),
-                    None => {
-                        self.await_recent_checkpoint()?;
-                        let newest = self.inner.layers.base();
-                        if newest.height() == self.origin().height().0 {
-                            // The node asks again, and must not wait for the first periodic checkpoint.
-                            self.request_checkpoint(self.head().height())?;
-                            return Ok(None);
-                        }
-                        served().begin(&newest, requester, Instant::now())
-                    }
-                };
-                let Some(base) = base else {
+/// Waits for a checkpoint of the head, if the blocks above the last one would take a joiner long to execute.
+fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
+    let is_stale = || chain.inner.layers.gas_above_base() > MAX_REPLAYED_GAS;
+    if !is_stale() {
+        return Ok(());
+    }
+    let (head, began) = (chain.head().height(), Instant::now());
+    let interval = chain.inner.options.checkpoint_interval;
+    let wanted = chain
+        .inner
+        .checkpointer
+        .lock()
+        .for_joiner(head, began, interval);
+    while is_stale()
+        && !chain.checkpoints().request(wanted)?
+        && began.elapsed() < CHECKPOINT_TIMEOUT
+    {
+        #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
+        thread::sleep(CHECKPOINT_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Answers a request from a view that the caller holds, whichever height the request names.
+pub(super) fn serve_from(
+    chain: &Chain,
+    base: &Base,
+    request: &SnapshotRequest,
+) -> Result<Option<SnapshotAnswer>, StorageError> {
+    match request {
+        SnapshotRequest::Head(_) => {
+            let block = chain.inner.served_block(Height(base.height()))?;
+            Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
+        }
+        SnapshotRequest::Epochs { after, .. } => {
+            let (mut blocks, mut bytes): (Vec<ServedBlock>, _) = (Vec::new(), 0);
+            for height in base.epoch_blocks(after.0, MAX_EPOCHS)? {
+                let Some(raw) = chain.inner.raw_block(Height(height))? else {
                     return Ok(None);
                 };
-                let block = self.inner.served_block(Height(base.height()))?;
-                let newest = self.inner.served_block(self.head().height())?;
-                let epoch = |block: Option<&RawBlock>| block.map(|block| block.epoch(self.spec()));
-                // A node that joins takes no state of an epoch that has ended: it asks again. The checkpoint does not wait for
-                // the next block: a chain without a quorum has none before such nodes have joined.
-                if epoch(block.as_ref()) < epoch(newest.as_ref()) {
-                    self.inner.check()?;
-                    lock(&self.inner.checkpointer).want();
-                    self.inner.keep_failure(self.inner.checkpoint_if_due())?;
+                bytes += raw.size();
+                if bytes > EPOCHS_BYTES && !blocks.is_empty() {
+                    break;
                 }
-                Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
+                blocks.push(raw.into());
             }
-            SnapshotRequest::Failures(_) => self.serve_from(&self.inner.layers.base(), request),
-            SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
-                at(*head).map_or(Ok(None), |base| self.serve_from(&base, request))
-            }
+            Ok(Some(SnapshotAnswer::Epochs(blocks)))
         }
-    }
-
-    /// Waits for a checkpoint of the head, if the blocks above the last one would take a joiner long to execute.
-    fn await_recent_checkpoint(&self) -> Result<(), StorageError> {
-        let is_stale = || self.inner.layers.gas_above_base() > MAX_REPLAYED_GAS;
-        if !is_stale() {
-            return Ok(());
-        }
-        let (head, began) = (self.head().height(), Instant::now());
-        let interval = self.inner.options.checkpoint_interval;
-        let wanted = lock(&self.inner.checkpointer).for_joiner(head, began, interval);
-        while is_stale()
-            && !self.request_checkpoint(wanted)?
-            && began.elapsed() < CHECKPOINT_TIMEOUT
-        {
-            #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
-            thread::sleep(CHECKPOINT_INTERVAL);
-        }
-        Ok(())
-    }
-
-    /// Answers a request from a view that the caller holds, whichever height the request names.
-    pub(super) fn serve_from(
-        &self,
-        base: &Base,
-        request: &SnapshotRequest,
-    ) -> Result<Option<SnapshotAnswer>, StorageError> {
-        match request {
-            SnapshotRequest::Head(_) => {
-                let block = self.inner.served_block(Height(base.height()))?;
-                Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
-            }
-            SnapshotRequest::Epochs { after, .. } => {
-                let (mut blocks, mut bytes): (Vec<ServedBlock>, _) = (Vec::new(), 0);
-                for height in base.epoch_blocks(after.0, MAX_EPOCHS)? {
-                    let Some(raw) = self.inner.raw_block(Height(height))? else {
-                        return Ok(None);
-                    };
-                    bytes += raw.size();
-                    if bytes > EPOCHS_BYTES && !blocks.is_empty() {
-                        break;
-                    }
-                    blocks.push(raw.into());
+        SnapshotRequest::Failures(heights) => {
+            let (mut found, mut bytes) = (Vec::new(), 0);
+            for height in heights.iter().take(MAX_FAILURE_BLOCKS) {
+                let encoded = chain.inner.blocks.failures(*height)?;
+                bytes += encoded.as_ref().map_or(0, Vec::len);
+                found.push(encoded);
+                if bytes > FAILURES_BYTES {
+                    break;
                 }
-                Ok(Some(SnapshotAnswer::Epochs(blocks)))
             }
-            SnapshotRequest::Failures(heights) => {
-                let (mut found, mut bytes) = (Vec::new(), 0);
-                for height in heights.iter().take(MAX_FAILURE_BLOCKS) {
-                    let encoded = self.inner.blocks.failures(*height)?;
-                    bytes += encoded.as_ref().map_or(0, Vec::len);
-                    found.push(encoded);
-                    if bytes > FAILURES_BYTES {
-                        break;
-                    }
-                }
-                Ok(Some(SnapshotAnswer::Failures(found)))
-            }
-            SnapshotRequest::Part { part, .. } => {
-                // On a busy machine the copy takes longer, and the chain keeps its pace.
-                let part = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
-                Ok(part.map(SnapshotAnswer::Part))
-            }
+            Ok(Some(SnapshotAnswer::Failures(found)))
         }
-    }
-
-    /// Returns whether the last checkpoint includes this block, and otherwise asks for one without waiting for it. To be
-    /// repeated: another checkpoint may be under way.
-    ///
-    /// # Errors
-    /// Every error is final: the process must end.
-    pub fn request_checkpoint(&self, height: Height) -> Result<bool, StorageError> {
-        self.inner.check()?;
-        if self.inner.layers.base().height() >= height.0 {
-            return Ok(true);
+        SnapshotRequest::Part { part, .. } => {
+            // On a busy machine the copy takes longer, and the chain keeps its pace.
+            let part = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
+            Ok(part.map(SnapshotAnswer::Part))
         }
-        let mut checkpointer = lock(&self.inner.checkpointer);
-        checkpointer.hurry();
-        if checkpointer.height() < height.0 {
-            checkpointer.want();
-        }
-        drop(checkpointer);
-        self.inner.keep_failure(self.inner.checkpoint_if_due())?;
-        Ok(false)
     }
 }

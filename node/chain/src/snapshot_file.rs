@@ -213,7 +213,7 @@ impl TakeState for StateCopy {
 
     fn finish(self) -> Result<Backfill, CopyFault> {
         let chain = self.chain().clone();
-        chain.adopt(self)?;
+        chain.state_sync().adopt(self)?;
         Ok(Backfill::with(chain, Certificates::Verified)?)
     }
 }
@@ -439,35 +439,41 @@ fn prove(
     Ok((contents, proven))
 }
 
-impl Chain {
+/// Exports and imports snapshot files. Returned by [`Chain::snapshots`].
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotFiles<'a> {
+    pub(super) chain: &'a Chain,
+}
+
+impl SnapshotFiles<'_> {
     /// Writes the state of the last checkpoint to a file, with its proofs, and verifies both on the way; `with_blocks`
     /// adds every older block that this node has. The caller syncs the file.
     ///
     /// # Errors
     /// When the chain cannot be read or the file cannot be written: it is of no use then.
-    pub fn export_snapshot(
+    pub fn export(
         &self,
         file: &mut dyn Write,
         with_blocks: bool,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut proven = Proven::new(self.spec());
-        let check = EpochCheck::new(self.spec().clone(), &mut proven);
+        let mut proven = Proven::new(self.chain.spec());
+        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven);
         self.record(file, with_blocks, check, report)
     }
 
-    /// As [`Self::export_snapshot`], for a running node: verifying the older blocks, which is most of the work, is left to
+    /// As [`Self::export`], for a running node: verifying the older blocks, which is most of the work, is left to
     /// the reader.
     ///
     /// # Errors
-    /// As [`Self::export_snapshot`].
-    pub fn stream_snapshot(
+    /// As [`Self::export`].
+    pub fn stream(
         &self,
         stream: &mut dyn Write,
         with_blocks: bool,
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut proven = Proven::new(self.spec());
-        let check = EpochCheck::new(self.spec().clone(), &mut proven).skipping_older();
+        let mut proven = Proven::new(self.chain.spec());
+        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven).skipping_older();
         self.record(stream, with_blocks, check, &mut |_| {})
     }
 
@@ -478,7 +484,7 @@ impl Chain {
         check: EpochCheck<'_>,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut recorder = Recorder::new(self, file, with_blocks)?;
+        let mut recorder = Recorder::new(self.chain, file, with_blocks)?;
         copy(&mut recorder, check, report).map_err(|error| match error {
             SnapshotFileError::Unproven(fault) => SnapshotFileError::DamagedState(fault),
             error => error,
@@ -489,23 +495,20 @@ impl Chain {
     ///
     /// # Errors
     /// When the file is not good ([`verify_snapshot`]), or the disk fails.
-    pub fn import_snapshot(
-        &self,
-        file: &mut dyn Read,
-    ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut source = RecordReader::new(file, self.spec().genesis_hash_block())?;
-        copy(&mut source, EpochWalk::new(self.clone()), &mut |_| {})
+    pub fn import(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
+        let mut source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
+        copy(&mut source, EpochWalk::new(self.chain.clone()), &mut |_| {})
     }
 
-    /// As [`Self::import_snapshot`], without the older blocks.
+    /// As [`Self::import`], without the older blocks.
     ///
     /// # Errors
-    /// As [`Self::import_snapshot`].
+    /// As [`Self::import`].
     pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
-        let source = RecordReader::new(file, self.spec().genesis_hash_block())?;
+        let source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
         copy(
             &mut StateOnly(source),
-            EpochWalk::new(self.clone()),
+            EpochWalk::new(self.chain.clone()),
             &mut |_| {},
         )
     }

@@ -9,8 +9,7 @@ use axolotl_storage::block_log::BlockLog;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{
-    Chain, MAX_FAILURE_BLOCKS, Replacement, ServedBlock, SnapshotAnswer, SnapshotRequest,
-    StorageError, write::damaged,
+    MAX_FAILURE_BLOCKS, Replacement, ServedBlock, SnapshotAnswer, SnapshotRequest, StorageError,
 };
 
 /// Most blocks of an answer.
@@ -109,7 +108,7 @@ impl StoredHistory for KeptBlocks {
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        let found = replacement(&self.log, height).unwrap_or_else(|error| {
+        let found = Replacement::from_log(&self.log, height).unwrap_or_else(|error| {
             tracing::warn!(%height, %error, "cannot read a stored block");
             None
         });
@@ -118,30 +117,4 @@ impl StoredHistory for KeptBlocks {
         }
         found
     }
-}
-
-impl Chain {
-    /// Reads a block as it is passed to another node; `None` if it is not here.
-    ///
-    /// # Errors
-    /// When its record is damaged, or the log fails.
-    pub fn replacement(&self, height: Height) -> Result<Option<Replacement>, StorageError> {
-        replacement(&self.inner.blocks, height)
-    }
-}
-
-fn replacement(log: &BlockLog, height: Height) -> Result<Option<Replacement>, StorageError> {
-    let Some(record) = log.read(height)? else {
-        return Ok(None);
-    };
-    let receipts = record.encoded_receipts().unwrap_or_default();
-    Ok(Some(Replacement {
-        block: record.block().to_vec().into(),
-        proof: record.proof().map_err(|why| damaged(&record, why))?,
-        receipts: (!record.lacks_receipts()).then(|| receipts.to_vec().into()),
-        failures: match receipts.is_empty() {
-            true => None,
-            false => log.failures(height)?,
-        },
-    }))
 }

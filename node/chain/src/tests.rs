@@ -12,13 +12,16 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
-use alloy_primitives::Address;
-use axolotl_common::{Epoch, EpochRecord, NodeId, VolumeId, membership::RecordKind};
-use axolotl_ledger::{Transaction, Unlimited, block::encode_record};
+use alloy_primitives::{Address, B256};
+use axolotl_common::{Epoch, EpochRecord, Height, NodeId, VolumeId, membership::RecordKind};
+use axolotl_ledger::{Block, BlockAttributes, Transaction, Unlimited, block::encode_record};
 
 use self::support::*;
 use crate::*;
@@ -54,7 +57,7 @@ fn segment(dir: &Path) -> PathBuf {
 
 /// Returns the height and the index of a transaction in a block that the chain holds.
 fn place_of(chain: &Chain, hash: &B256) -> Result<Option<(Height, usize)>, StorageError> {
-    Ok(match chain.transaction(hash)? {
+    Ok(match chain.indexes().transaction(hash)? {
         TransactionLookup::Found(block, index) => Some((Height(block.header().number), index)),
         TransactionLookup::NotHeld(height) => panic!("block {height} is not held"),
         TransactionLookup::Unknown => None,

@@ -9,10 +9,7 @@
 mod tests;
 mod warm_up;
 
-use std::{
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{fmt, sync::Arc};
 
 use alloy_primitives::{B256, Bytes, U256};
 use axolotl_ledger::{
@@ -20,6 +17,7 @@ use axolotl_ledger::{
     state::{BUCKET_LEAVES, Branch, BranchKey},
 };
 use axolotl_storage::state_store::Base;
+use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
 
 pub use self::warm_up::WarmUp;
@@ -137,10 +135,7 @@ impl CachedBase {
     pub(super) fn followed_by(&self, base: Base, diff: &StateDiff) -> Self {
         let (shared, generation) = (Arc::clone(&self.shared), self.generation + 1);
         // From here until this function returns, no view is of the cache's generation.
-        *shared
-            .generation
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = generation;
+        *shared.generation.write() = generation;
         for (key, account) in &diff.accounts {
             update_buckets(&shared.entries, None, *key, *account);
         }
@@ -163,7 +158,6 @@ impl CachedBase {
     /// Uses the entries, if they are of this view's checkpoint.
     fn with_entries<T>(&self, job: impl FnOnce(&Entries) -> T) -> Option<T> {
         let generation = self.shared.generation.read();
-        let generation = generation.unwrap_or_else(PoisonError::into_inner);
         (*generation == self.generation).then(|| job(&self.shared.entries))
     }
 

@@ -52,7 +52,10 @@ pub(super) fn indexed(
     order: Order,
     most: usize,
 ) -> Result<AddressTransactions, RpcError> {
-    let found = rpc.chain().transactions_of(address, places, order, most);
+    let found = rpc
+        .chain()
+        .indexes()
+        .transactions_of(address, places, order, most);
     found.map_err(RpcError::internal)?.ok_or_else(|| {
         let message =
             "address index: not kept by this node; ask an observer, or set ADDRESS_INDEX=true";

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{Head, RawBlock, Requester, ServedBlock, StorageError};
+use axolotl_chain::{Head, RawBlock, Requester, ServedBlock, StorageError, serve_snapshot};
 use axolotl_common::{Epoch, Height, SignedRecord, membership::RecordKind};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED};
 use tokio::{
@@ -128,11 +128,9 @@ fn reply(rpc: &RpcCall, request: SyncRequest) -> Answer {
             ANSWER_BYTES,
         ))?),
         SyncRequest::Receipts(first, count) => encode(&receipts(rpc, first, most(count))?),
-        SyncRequest::State(request) => encode(
-            &chain
-                .serve_snapshot(&request, Requester::Other)
-                .map_err(RpcError::internal)?,
-        ),
+        SyncRequest::State(request) => {
+            encode(&serve_snapshot(chain, &request, Requester::Other).map_err(RpcError::internal)?)
+        }
         SyncRequest::Genesis(offset) => {
             let part = node.genesis_path().map(|path| genesis_part(&path, offset));
             encode(&part.transpose().map_err(RpcError::internal)?.flatten())
@@ -175,7 +173,7 @@ fn announce(
 
 /// Returns the records that may have dropped final blocks, the oldest first.
 fn timeline(rpc: &RpcCall) -> Result<Arc<[SignedRecord]>, StorageError> {
-    let newest = rpc.chain().newest_record();
+    let newest = rpc.chain().recovery().newest_record();
     let newest = newest.map_or(Epoch(0), |signed| signed.record.number);
     let mut known = rpc
         .followers
@@ -183,7 +181,7 @@ fn timeline(rpc: &RpcCall) -> Result<Arc<[SignedRecord]>, StorageError> {
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     if known.0 != newest {
-        let mut records = rpc.chain().records_since(Height(0))?;
+        let mut records = rpc.chain().recovery().records_since(Height(0))?;
         records.retain(|signed| {
             matches!(signed.record.kind, RecordKind::Restart | RecordKind::Forced)
         });

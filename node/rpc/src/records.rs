@@ -30,7 +30,11 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
     let (mut page, mut bytes) = (Vec::new(), 0);
     while page.len() < PAGE_RECORDS
         && bytes < MAX_RECORD_BYTES
-        && let Some(change) = rpc.chain().successor(after).map_err(RpcError::internal)?
+        && let Some(change) = rpc
+            .chain()
+            .epochs()
+            .successor(after)
+            .map_err(RpcError::internal)?
     {
         after = change.signed.record.number;
         bytes += change.signed.size();
@@ -79,6 +83,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     let (spec, mut status, waiting) = (chain.spec(), node.status(), node.waiting_records());
     let head = chain.head();
     let last = chain
+        .epochs()
         .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
         .map_err(RpcError::internal)?;
     let predecessor = last.map_or_else(|| spec.genesis.epoch(), |last| last.signed.record);

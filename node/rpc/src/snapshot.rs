@@ -46,12 +46,14 @@ fn export(
     outlet: &Outlet,
 ) -> Result<(), SnapshotFileError> {
     let (head, deadline) = (chain.head().height(), Instant::now() + CHECKPOINT_TIMEOUT);
-    while !chain.request_checkpoint(head)? && Instant::now() < deadline {
+    while !chain.checkpoints().request(head)? && Instant::now() < deadline {
         let paused = outlet.pause(CHECKPOINT_INTERVAL);
         paused.map_err(SnapshotFileError::Write)?;
     }
     let cycle = DutyCycle::new(ticket.cpu_percent);
-    let contents = chain.stream_snapshot(&mut Throttled { outlet, cycle }, ticket.blocks)?;
+    let contents = chain
+        .snapshots()
+        .stream(&mut Throttled { outlet, cycle }, ticket.blocks)?;
     tracing::info!(height = %contents.height, "served a backup");
     Ok(())
 }

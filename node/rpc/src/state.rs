@@ -108,7 +108,7 @@ impl Rpc {
 
     /// As [`Self::block_at`], for a call that needs only parts of the block.
     pub(super) fn reader_at(&self, height: u64) -> Result<Option<BlockReader>, RpcError> {
-        self.held(height, Chain::block_reader)
+        self.held(height, BlockReader::new)
     }
 
     /// As [`Self::block_at`], for the verified certificate of the block.
@@ -116,7 +116,7 @@ impl Rpc {
         &self,
         height: u64,
     ) -> Result<Option<CommitCertificate>, RpcError> {
-        let read = |chain: &Chain, height| match chain.block_reader(height)? {
+        let read = |chain: &Chain, height| match BlockReader::new(chain, height)? {
             Some(_) => chain.certificate(height).map(Some),
             None => Ok(None),
         };
@@ -182,6 +182,7 @@ impl Rpc {
     pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
         let mut places = self
             .chain()
+            .indexes()
             .possible_places(hash)
             .map_err(RpcError::internal)?;
         let head = self.head_height();
@@ -197,7 +198,12 @@ impl Rpc {
         &self,
         hash: &B256,
     ) -> Result<Option<(BlockReader, usize)>, RpcError> {
-        match self.chain().transaction(hash).map_err(unreadable)? {
+        match self
+            .chain()
+            .indexes()
+            .transaction(hash)
+            .map_err(unreadable)?
+        {
             TransactionLookup::Found(block, index) => {
                 Ok((block.header().number <= self.head_height()).then_some((block, index)))
             }

@@ -68,7 +68,7 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
     let (mut dirty, mut registry_speaks) = (true, true);
     loop {
         let validators = Arc::clone(&heads.borrow_and_update().validators);
-        let staged = admission.chain.staged();
+        let staged = admission.chain.recovery().staged();
         let seats = Some((
             validators.epoch(),
             staged.as_ref().map(|staged| staged.ballot),

@@ -26,7 +26,7 @@ pub(super) fn route(
             let read = tokio::task::spawn_blocking(move || {
                 let node = node?;
                 Some(Answer {
-                    holdings: node.chain.holdings().ok()?,
+                    holdings: Holdings::of(&node.chain).ok()?,
                     is_unfit: node.status().unfit.is_some(),
                 })
             });

@@ -58,6 +58,7 @@ impl Abandonment {
     ) -> anyhow::Result<bool> {
         for signed in records {
             let kept = match chain
+                .recovery()
                 .with_view(|view| place_record(view, &signed, None, &WithoutBlocks).err())
             {
                 Some(PlaceError::Misplaced(Misplaced::Conflict(_))) => {

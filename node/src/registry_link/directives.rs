@@ -166,7 +166,7 @@ impl Servant {
     /// Returns the record that succeeded an epoch on this node's chain.
     async fn successor(&self, epoch: Epoch) -> Option<SignedRecord> {
         let chain = self.node.chain.clone();
-        match tokio::task::spawn_blocking(move || chain.successor(epoch)).await {
+        match tokio::task::spawn_blocking(move || chain.epochs().successor(epoch)).await {
             Ok(Ok(successor)) => successor.map(|change| change.signed),
             Ok(Err(error)) => {
                 tracing::warn!(%epoch, %error, "the record that succeeded an epoch cannot be read");

@@ -350,7 +350,7 @@ async fn listen(
                     );
                     let found: Vec<_> = tokio::task::spawn_blocking(move || {
                         wanted
-                            .filter_map(|epoch| chain.last_certificate(epoch))
+                            .filter_map(|epoch| chain.epochs().last_certificate(epoch))
                             .collect()
                     })
                     .await?;

@@ -503,7 +503,7 @@ async fn an_archive_above_a_high_origin_is_filled_and_expires() {
 
     let mut snapshot: Vec<u8> = Vec::new();
     chain.close().unwrap();
-    chain.stream_snapshot(&mut snapshot, true).unwrap();
+    chain.snapshots().stream(&mut snapshot, true).unwrap();
     site.reply("/nodes/node1/snapshot", whole(snapshot));
     let second = session.take_base().await.unwrap().base;
     session.options.keep = Some(NonZeroUsize::MIN);

@@ -159,12 +159,10 @@ impl ArchivedBlocks {
                 check_space(dir.path())?;
                 let mut blocks = blocks?;
                 blocks.retain(|block| block.proof.height() > done);
-                chain.replay(&blocks)?;
+                chain.importer().replay(&blocks)?;
             }
         }
-        chain
-            .replacement(height)?
-            .context("the segments end too early")
+        Replacement::read(chain, height)?.context("the segments end too early")
     }
 
     fn import(&self, route: usize) -> anyhow::Result<Replay> {
@@ -185,7 +183,9 @@ impl ArchivedBlocks {
             &mut |_| {},
         )?;
         self.archive
-            .read_base(&self.routes[route].0.base, |file| chain.import_state(file))??;
+            .read_base(&self.routes[route].0.base, |file| {
+                chain.snapshots().import_state(file)
+            })??;
         Ok(Replay { route, chain, dir })
     }
 }

@@ -411,13 +411,13 @@ impl Backup {
     pub(super) fn load_base(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.route) {
             (Blocks::Archive(listed), Some(route)) => {
-                listed
-                    .archive
-                    .read_base(&route.base, |snapshot| chain.import_state(snapshot))??;
+                listed.archive.read_base(&route.base, |snapshot| {
+                    chain.snapshots().import_state(snapshot)
+                })??;
                 Ok(())
             }
             (Blocks::Single { snapshot, .. }, _) => {
-                read_file(snapshot, |file| Ok(chain.import_state(file)?)).map(drop)
+                read_file(snapshot, |file| Ok(chain.snapshots().import_state(file)?)).map(drop)
             }
             (Blocks::Archive(_), None) => bail!("the blocks are not of this archive"),
         }
@@ -430,7 +430,7 @@ impl Backup {
         };
         let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
         bar.wrap_iter(listed.archive.blocks(route))
-            .try_for_each(|blocks| Ok(chain.replay(&blocks?)?))
+            .try_for_each(|blocks| Ok(chain.importer().replay(&blocks?)?))
     }
 
     /// Fails if somebody has archived blocks since the backup was opened. Waits long enough for a running archiver to do so.

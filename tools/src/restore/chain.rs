@@ -113,8 +113,8 @@ impl Inputs {
 fn copy_state(from: &Chain, to: &Chain, work: &Path) -> anyhow::Result<()> {
     let path = work.join("state.snapshot");
     let mut file = File::create_new(&path).at("create", &path)?;
-    from.stream_snapshot(&mut file, false)?;
+    from.snapshots().stream(&mut file, false)?;
     file.rewind().at("read", &path)?;
-    to.import_state(&mut file)?;
+    to.snapshots().import_state(&mut file)?;
     Ok(fs::remove_file(&path).at("remove", &path)?)
 }

@@ -85,7 +85,7 @@ impl StoredHistory for OfChain {
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        self.0.replacement(height).ok().flatten()
+        Replacement::read(&self.0, height).ok().flatten()
     }
 }
 

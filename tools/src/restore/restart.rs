@@ -237,7 +237,7 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
 
     let snapshot = files.join(CHAIN);
     let mut file = File::create_new(&snapshot).at("create", &snapshot)?;
-    chain.stream_snapshot(&mut file, true)?;
+    chain.snapshots().stream(&mut file, true)?;
     file.sync_all().at("sync", &snapshot)?;
     copy_text(&inputs.genesis, &files.join(GENESIS))?;
 

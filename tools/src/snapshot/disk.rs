@@ -98,6 +98,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
     let (head, lost) = (chain.head(), startup.amnesia.votes.map(|lost| lost.sign));
     // A damaged record must not hide the disk's blocks; --appointment makes up for it.
     let last_change = chain
+        .epochs()
         .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
         .unwrap_or_default();
     let certified = head.certificate.iter().flat_map(|one| one.precommits());
@@ -106,7 +107,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             volume_id: directory.volume_id(),
             public_key: directory.key().public(),
         },
-        holdings: chain.holdings()?,
+        holdings: Holdings::of(&chain)?,
         origin: chain.origin(),
         is_running: false,
         has_votes: previous.unfit.is_none()

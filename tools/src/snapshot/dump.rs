@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use axolotl_chain::{DumpContents, DumpProgress, Head};
+use axolotl_chain::{DumpContents, DumpProgress, Head, dump_state};
 use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
@@ -64,7 +64,7 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     let unfinished = Unfinished(scratch.join("unfinished"));
     let mut file = unfinished.create()?;
     let mut display = ProgressDisplay::new();
-    let outcome = chain.dump_state(&genesis, &scratch, &mut file, &mut |progress| {
+    let outcome = dump_state(&chain, &genesis, &scratch, &mut file, &mut |progress| {
         display.show(progress);
     });
     display.bar.finish_and_clear();

@@ -289,7 +289,7 @@ pub(crate) fn activate(
     signed: &SignedRecord,
 ) -> anyhow::Result<bool> {
     let (dir, chain) = open(path, password)?;
-    let activated = chain.activate(signed, None);
+    let activated = chain.recovery().activate(signed, None);
     close(&dir, &chain)?;
     Ok(matches!(activated?, Activated::Now { .. }))
 }

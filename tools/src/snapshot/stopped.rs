@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use axolotl_chain::{Chain, GenesisState, RawBlock};
+use axolotl_chain::{Chain, GenesisState, RawBlock, rewind_chain};
 use axolotl_client::output;
 use axolotl_consensus::{Resume, Startup};
 use axolotl_engine::engine::{PreviousRun, repair_from_log};
@@ -53,9 +53,9 @@ impl StoppedNode {
         )?;
         repair_from_log(&chain, &directory.consensus_dir())?;
         let (mut previous, mut startup) = regain(&directory, &chain)?;
-        if chain.has_lost_head() {
+        if chain.repairs().has_lost_head() {
             let reached = startup.reached;
-            chain = chain.rewind(&accounts)?;
+            chain = rewind_chain(chain, &accounts)?;
             (previous, startup) = regain(&directory, &chain)?;
             startup.reached = reached;
         }
@@ -112,14 +112,14 @@ fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, St
         let startup = previous.decide(chain);
         match startup.resume {
             Resume::Store { proof, bytes } if !chain.lacks_state() => {
-                chain.replay(&[RawBlock {
+                chain.importer().replay(&[RawBlock {
                     records: Vec::new(),
                     block: bytes.into(),
                     proof,
                 }])?;
             }
             Resume::Activate(record) if !chain.lacks_state() => {
-                chain.activate(&record, None)?;
+                chain.recovery().activate(&record, None)?;
             }
             _ => return Ok((previous, startup)),
         }

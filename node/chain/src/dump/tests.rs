@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::{DumpError, DumpProgress, lines, replay};
 use crate::{
-    Chain, MIN_BLOCKS, StorageOptions,
+    Chain, MIN_BLOCKS, StorageOptions, dump_state, prune_blocks,
     tests::support::{recovery::*, *},
 };
 
@@ -42,7 +42,7 @@ fn dumped_with(chain: &Chain, genesis: &Value) -> Result<BTreeMap<Address, Value
     fs::write(&path, genesis.to_string()).unwrap();
     let (mut text, mut last) = (Vec::<u8>::new(), None);
     let report = &mut |progress: DumpProgress| last = Some(progress);
-    let contents = chain.dump_state(&path, scratch.path(), &mut text, report)?;
+    let contents = dump_state(chain, &path, scratch.path(), &mut text, report)?;
     let total = contents.accounts + contents.slots;
     assert_eq!(last, Some(DumpProgress::Writing { done: total, total }));
 
@@ -207,20 +207,23 @@ fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
     let locked = built(&old, block_txs(4), Vec::new());
     let lock = lock_on(&old, Hash(locked.hash.0), None);
     let record = sign(&old, two_survive(&old, 5, Some(lock)), &[1, 2, 5]);
-    old.activate(&record, Some(&locked.bytes[..])).unwrap();
+    old.recovery()
+        .activate(&record, Some(&locked.bytes[..]))
+        .unwrap();
     grow_by(&old, 6, &[1, 2, 5]);
     old.close().unwrap();
     for with_blocks in [true, false] {
         let mut file = Vec::<u8>::new();
-        old.export_snapshot(&mut file, with_blocks, &mut |_| {})
+        old.snapshots()
+            .export(&mut file, with_blocks, &mut |_| {})
             .unwrap();
         let (_dir, chain) = new_chain();
-        chain.import_snapshot(&mut &file[..]).unwrap();
+        chain.snapshots().import(&mut &file[..]).unwrap();
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
         let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
         let signed = record.sign(&chain.spec().chain, &authority());
-        chain.activate(&signed, None).unwrap();
+        chain.recovery().activate(&signed, None).unwrap();
         grow_by(&chain, 8, &[11, 12, 13]);
         match (with_blocks, dumped(&chain)) {
             (true, Ok(accounts)) => assert_eq!(accounts[&signer(0).address()]["nonce"], 8),
@@ -237,7 +240,7 @@ fn pruned_history_is_reported() {
         append(&chain, Vec::new(), Vec::new());
     }
     chain.close().unwrap();
-    chain.prune(MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
     let error = dumped(&chain).unwrap_err();
     assert!(
         matches!(error, DumpError::Pruned { oldest } if oldest == chain.oldest_block()),

@@ -2,7 +2,7 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 
 use super::*;
 use crate::{
-    StorageOptions, lock,
+    StorageOptions,
     tests::support::{grow, open},
 };
 
@@ -15,7 +15,7 @@ fn checkpoints_are_measured() {
     };
     let chain = open(dir.path(), options);
     grow(&chain, 5);
-    lock(&chain.inner.checkpointer).join().unwrap();
+    chain.inner.checkpointer.lock().join().unwrap();
     let mut registry = Registry::default();
     chain.metrics().declare(&mut Catalog::new(&mut registry));
     let mut text = String::new();

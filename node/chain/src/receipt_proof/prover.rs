@@ -48,7 +48,7 @@ pub enum Unprovable {
     Storage(#[from] StorageError),
 }
 
-/// Returns a page of the proof for the transaction at a place that [`Chain::transaction`] returned.
+/// Returns a page of the proof for the transaction at a place that [`ChainIndexes::transaction`](crate::ChainIndexes::transaction) returned.
 ///
 /// # Errors
 /// See [`Unprovable`].
@@ -82,7 +82,7 @@ pub fn prove(
         });
     }
 
-    let epochs = chain.epoch_blocks_below(head.next())?;
+    let epochs = chain.epochs().epoch_blocks_below(head.next())?;
     let trusted = query.trusted_block.unwrap_or(origin);
     if !(origin..=head).contains(&trusted) {
         return Err(Unprovable::NotHeld(trusted));

@@ -1,12 +1,12 @@
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use alloy_primitives::Bytes;
+use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
-    Approval, BlockProof, Decision, Epoch, EpochRecord, Hash, Member, OfflineKeys,
+    Approval, BlockProof, Decision, Epoch, EpochRecord, Hash, Height, Member, OfflineKeys,
     membership::RecordKind,
     recovery::{Misplaced, StatedLock, Void},
 };
-use axolotl_ledger::{Unlimited, block::encode_record};
+use axolotl_ledger::{Block, Unlimited, block::encode_record};
 
 mod params;
 mod refused;
@@ -71,7 +71,7 @@ fn standing(chain: &Chain) -> impl PartialEq + std::fmt::Debug + use<> {
         head.due.as_ref().map(|due| due.record.clone()),
         (head.last_builder, head.certificate.is_some()),
         (*chain.sets()).clone(),
-        chain.newest_record(),
+        chain.recovery().newest_record(),
         dump(&*chain.state(head.height()).unwrap()),
     )
 }
@@ -95,19 +95,19 @@ fn a_record_without_an_adopted_block_takes_force_on_the_head() {
     let mut heads = chain.subscribe();
     heads.mark_unchanged();
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
-    assert!(activated(chain.activate(&record, None)).is_none());
+    assert!(activated(chain.recovery().activate(&record, None)).is_none());
     assert!(heads.has_changed().unwrap(), "seen at the same height");
     let head = chain.head();
     assert_eq!(head.place(), (3, Epoch(5)));
     let before = head.previous_validators.as_ref().unwrap();
     assert_eq!((before.epoch(), before.len()), (Epoch(0), 4));
-    assert_eq!(chain.newest_record().as_deref(), Some(&record));
+    assert_eq!(chain.recovery().newest_record().as_deref(), Some(&record));
     assert_eq!(
         chain.sets().keys().copied().collect::<Vec<_>>(),
         [Epoch(0), Epoch(5)]
     );
     assert!(matches!(
-        chain.activate(&record, None),
+        chain.recovery().activate(&record, None),
         Ok(Activated::Before)
     ));
 
@@ -123,7 +123,7 @@ fn a_record_without_an_adopted_block_takes_force_on_the_head() {
     assert_eq!(head.validators.epoch(), Epoch(5));
     grow_by(&chain, 6, &[1, 2, 5]);
     assert!(matches!(
-        chain.activate(&record, None),
+        chain.recovery().activate(&record, None),
         Ok(Activated::Before)
     ));
     let chain = reopened(dir.path(), chain);
@@ -139,7 +139,7 @@ fn a_block_executed_before_the_record_is_not_appended_after_it() {
     let early = built(&chain, block_txs(4), Vec::new());
     let certificate = decided(&chain, &early, &[1, 2, 3]);
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
-    activated(chain.activate(&record, None));
+    activated(chain.recovery().activate(&record, None));
     let refused = chain.append(early, certificate);
     assert!(
         matches!(refused, Err(StorageError::NotOnTip { .. })),
@@ -152,9 +152,12 @@ fn what_is_staged_is_durable_and_not_to_be_seen() {
     let (dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
-    assert!(chain.staged().is_none());
+    assert!(chain.recovery().staged().is_none());
     let before = (standing(&chain), chain.inner.blocks.end());
-    chain.stage(ballot(3), &draft, Some(&block)).unwrap();
+    chain
+        .recovery()
+        .stage(ballot(3), &draft, Some(&block))
+        .unwrap();
     assert_eq!((standing(&chain), chain.inner.blocks.end()), before);
     assert!(chain.block(Height(4)).unwrap().is_none());
     let expected = Staged {
@@ -162,24 +165,27 @@ fn what_is_staged_is_durable_and_not_to_be_seen() {
         draft: draft.clone(),
         block: Some(block.clone()),
     };
-    assert_eq!(chain.staged().as_deref(), Some(&expected));
+    assert_eq!(chain.recovery().staged().as_deref(), Some(&expected));
     let chain = reopened(dir.path(), chain);
-    assert_eq!(chain.staged().as_deref(), Some(&expected));
+    assert_eq!(chain.recovery().staged().as_deref(), Some(&expected));
 
-    let lower = misplaced(chain.stage(ballot(2), &draft, Some(&block)));
+    let lower = misplaced(chain.recovery().stage(ballot(2), &draft, Some(&block)));
     assert_eq!(lower, Void::Ballot(ballot(3)).into());
     // Another draft takes its place under an equal or a higher ballot.
     let other = two_survive(&chain, 6, None);
     for attempt in [3, 4] {
-        chain.stage(ballot(attempt), &other, None).unwrap();
-        let staged = chain.staged().unwrap();
+        chain
+            .recovery()
+            .stage(ballot(attempt), &other, None)
+            .unwrap();
+        let staged = chain.recovery().staged().unwrap();
         assert_eq!((staged.ballot, &staged.block), (ballot(attempt), &None));
         assert_eq!(staged.draft, other);
     }
     // A block decided meanwhile does not remove it; the next start of the chain keeps it too.
     grow_by(&chain, 4, &[1, 2, 3]);
     let chain = reopened(dir.path(), chain);
-    assert_eq!(chain.staged().unwrap().draft, other);
+    assert_eq!(chain.recovery().staged().unwrap().draft, other);
 }
 
 #[test]
@@ -190,18 +196,26 @@ fn an_adopted_block_is_final_by_its_record() {
         let draft = two_survive(&chain, 5, Some(lock));
         let record = sign(&chain, draft.clone(), &[1, 2, 6]);
         if given {
-            let behind = misplaced(chain.activate(&record, None));
+            let behind = misplaced(chain.recovery().activate(&record, None));
             let (base, head) = (Height(4), Height(3));
             assert_eq!(behind, Misplaced::Behind { base, head });
         } else {
-            chain.stage(ballot(1), &draft, Some(&block)).unwrap();
+            chain
+                .recovery()
+                .stage(ballot(1), &draft, Some(&block))
+                .unwrap();
         }
-        let adopted = activated(chain.activate(&record, given.then_some(&block[..]))).unwrap();
+        let adopted = activated(
+            chain
+                .recovery()
+                .activate(&record, given.then_some(&block[..])),
+        )
+        .unwrap();
         assert_eq!(adopted.block.transactions, block_txs(4));
         let head = chain.head();
         assert_eq!((head.place(), &head.certificate), ((4, Epoch(5)), &None));
         assert_eq!(head.hash, adopted.hash);
-        assert!(chain.staged().is_none());
+        assert!(chain.recovery().staged().is_none());
         let stored = chain.block(Height(4)).unwrap().unwrap();
         let by_record = |proof: Option<BlockProof>| proof.and_then(|p| p.record().cloned());
         assert_eq!(by_record(stored.proof.clone()), Some(record.clone()));
@@ -210,7 +224,7 @@ fn an_adopted_block_is_final_by_its_record() {
         let chain = reopened(dir.path(), chain);
         let stored = chain.block(Height(4)).unwrap().unwrap();
         assert_eq!(by_record(stored.proof.clone()), Some(record.clone()));
-        assert!(chain.staged().is_none());
+        assert!(chain.recovery().staged().is_none());
         grow_by(&chain, 6, &[2, 5, 6]);
         assert_eq!(
             chain.block(Height(5)).unwrap().unwrap().block.record(),
@@ -226,7 +240,10 @@ fn a_crash_after_any_durable_step_leaves_a_chain_that_goes_on() {
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
     let record = sign(&chain, draft.clone(), &[1, 2, 6]);
-    chain.stage(ballot(1), &draft, Some(&block)).unwrap();
+    chain
+        .recovery()
+        .stage(ballot(1), &draft, Some(&block))
+        .unwrap();
     let staged = copied(dir.path());
     // The adopted block is logged and synced, with the record in it, and nothing more.
     let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
@@ -241,7 +258,7 @@ fn a_crash_after_any_durable_step_leaves_a_chain_that_goes_on() {
     drop(chain);
     let done = open_four(staged.path(), options());
     assert_eq!(done.head().place(), (3, Epoch(0)), "only staged");
-    activated(done.activate(&record, None));
+    activated(done.recovery().activate(&record, None));
     let uncleared = copied(staged.path());
     fs::copy(dir.path().join("staged"), uncleared.path().join("staged")).unwrap();
     let expected = standing(&done);
@@ -252,13 +269,16 @@ fn a_crash_after_any_durable_step_leaves_a_chain_that_goes_on() {
     ] {
         let chain = open_four(dir.path(), options());
         assert_eq!(standing(&chain), expected, "{what}");
-        assert!(chain.staged().is_none(), "{what}: cleared");
+        assert!(chain.recovery().staged().is_none(), "{what}: cleared");
         assert!(
             !dir.path().join("staged").exists(),
             "{what}: cleared on disk"
         );
         assert!(
-            matches!(chain.activate(&record, None), Ok(Activated::Before)),
+            matches!(
+                chain.recovery().activate(&record, None),
+                Ok(Activated::Before)
+            ),
             "{what}"
         );
         grow_by(&chain, 5, &[2, 5, 6]);
@@ -271,13 +291,16 @@ fn a_crash_after_any_durable_step_leaves_a_chain_that_goes_on() {
         fs::write(&segment, &whole[..whole.len() - cut]).unwrap();
         let chain = open_four(written.path(), options());
         assert_eq!(chain.head().place(), (3, Epoch(0)), "cut by {cut}");
-        assert!(chain.staged().is_some(), "cut by {cut}: it is still staged");
+        assert!(
+            chain.recovery().staged().is_some(),
+            "cut by {cut}: it is still staged"
+        );
     }
 }
 
 fn lock_records(chain: &Chain, record: &axolotl_common::SignedRecord) {
     let record = Arc::new(record.clone());
-    lock(&chain.inner.records).put(&record).unwrap();
+    chain.inner.records.lock().put(&record).unwrap();
 }
 
 #[test]
@@ -299,7 +322,7 @@ fn lost_records_come_back_from_the_blocks() {
         let (block, lock) = locked(&chain, Vec::new(), None);
         let draft = two_survive(&chain, 5, adopts.then_some(lock));
         let record = sign(&chain, draft, &[1, 2, 6]);
-        activated(chain.activate(&record, Some(&block)));
+        activated(chain.recovery().activate(&record, Some(&block)));
         grow_by(&chain, 6, &[1, 2, 6]);
         let before = standing(&chain);
         drop(chain);
@@ -327,6 +350,7 @@ fn lost_records_come_back_from_the_blocks() {
 fn a_damaged_staging_record_ends_the_process() {
     let (dir, chain) = three_blocks();
     chain
+        .recovery()
         .stage(ballot(1), &two_survive(&chain, 5, None), None)
         .unwrap();
     drop(chain);
@@ -387,7 +411,7 @@ fn the_planned_record_of_an_adopted_block_is_the_one_that_is_succeeded() {
         ..lock.clone()
     };
     let old = chain.head().validators.record_hash();
-    let stage = |draft: &EpochRecord| chain.stage(ballot(1), draft, Some(&block));
+    let stage = |draft: &EpochRecord| chain.recovery().stage(ballot(1), draft, Some(&block));
     for wrong in [
         unsealed,
         of(&lock, old, 5),
@@ -409,7 +433,7 @@ fn the_planned_record_of_an_adopted_block_is_the_one_that_is_succeeded() {
     }
     stage(&good).unwrap();
     let record = sign(&chain, good, &[2, 3, 6]);
-    activated(chain.activate(&record, None));
+    activated(chain.recovery().activate(&record, None));
     let head = chain.head();
     assert_eq!(head.place(), (4, Epoch(5)));
     assert_eq!(
@@ -439,7 +463,7 @@ fn a_node_that_has_the_base_by_votes_takes_the_record_on_top() {
         let executed = chain.execute(decoded, &Unlimited).unwrap();
         let certificate = decided(&chain, &executed, &[1, 2, 3]);
         chain.append(executed, certificate).unwrap();
-        assert!(activated(chain.activate(&record, None)).is_none());
+        assert!(activated(chain.recovery().activate(&record, None)).is_none());
         assert!(chain.head().certificate.is_some(), "its proof stays");
         assert_eq!(chain.head().place(), (4, Epoch(5)));
         let before = chain.head().previous_validators.clone().unwrap();
@@ -452,11 +476,11 @@ fn a_node_that_has_the_base_by_votes_takes_the_record_on_top() {
 fn two_recoveries_without_a_block_between_them() {
     let (dir, chain) = three_blocks();
     let first = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
-    activated(chain.activate(&first, None));
+    activated(chain.recovery().activate(&first, None));
     let succeeds = chain.head().validators.record_hash();
     let again = draft(&chain, 7, succeeds, &[1, 5], &[1, 5, 7, 8], None);
     let second = sign(&chain, again, &[1, 5, 7]);
-    activated(chain.activate(&second, None));
+    activated(chain.recovery().activate(&second, None));
     let chain = reopened(dir.path(), chain);
     assert_eq!(
         chain.head().previous_validators.as_ref().unwrap().epoch(),
@@ -495,11 +519,11 @@ fn a_forced_record_rests_on_one_survivor() {
         forced(&[1], &[5, 6, 7]),
         forced(&[1], &[1, 5]),
     ] {
-        let refused = misplaced(chain.activate(&wrong, None));
+        let refused = misplaced(chain.recovery().activate(&wrong, None));
         assert!(matches!(refused, Misplaced::Void(_)), "{refused}");
     }
     let forced = forced(&[1], &[1, 5, 6]);
-    activated(chain.activate(&forced, None));
+    activated(chain.recovery().activate(&forced, None));
     let chain = reopened(dir.path(), chain);
     grow_by(&chain, 5, &[1, 5, 6]);
     assert_eq!(
@@ -537,10 +561,10 @@ fn a_forced_record_needs_the_holders_of_the_offline_keys() {
     ];
     for approval in few {
         record.approvals.push(approval);
-        let refused = misplaced(chain.activate(&record, None));
+        let refused = misplaced(chain.recovery().activate(&record, None));
         let expected = matches!(refused, Misplaced::Void(Void::NotAccepted { .. }));
         assert!(expected, "{refused}");
     }
     record.approvals.push(approval(92, epoch));
-    activated(chain.activate(&record, None));
+    activated(chain.recovery().activate(&record, None));
 }

@@ -17,7 +17,7 @@ use crate::{
     CopyFault, RawBlock, Replacement, StorageError,
     ancestry::{Ancestry, Certificates},
     follow::Follower,
-    write::receipts_of,
+    inner::receipts_of,
 };
 
 /// What the blocks of a snapshot prove about its epochs.

@@ -9,7 +9,10 @@ use super::{
     SnapshotFileError, Source,
     format::{Counts, Failures, Kind, MAX_RECORD_BYTES, OldBlock, RecordWriter},
 };
-use crate::{Chain, SnapshotAnswer, SnapshotRequest, StorageError, certificates::ProofCheck};
+use crate::{
+    Chain, SnapshotAnswer, SnapshotRequest, StorageError, certificates::ProofCheck,
+    serve::serve_from,
+};
 
 /// Older blocks are recorded together until they have so many bytes, and one at least: a sync to disk for each record
 /// costs an import little then, and a throttled reader works in short bursts.
@@ -81,7 +84,7 @@ impl<W: Write> Source for Recorder<'_, W> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         let base = self.base.as_ref();
         let base = base.expect("the state is asked for before the older blocks");
-        let answer = self.chain.serve_from(base, &request).map_err(of_node)?;
+        let answer = serve_from(self.chain, base, &request).map_err(of_node)?;
         let answer = answer.ok_or_else(|| match request {
             SnapshotRequest::Head(_) => SnapshotFileError::MissingBlock(Height(base.height())),
             _ => SnapshotFileError::MissingEpochs,

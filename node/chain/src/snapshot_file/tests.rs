@@ -24,7 +24,8 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
     let (mut file, mut last) = (Vec::new(), None);
     let report = &mut |progress: ExportProgress| last = Some(progress);
     let contents = chain
-        .export_snapshot(&mut file, with_blocks, report)
+        .snapshots()
+        .export(&mut file, with_blocks, report)
         .unwrap();
     let last = last.unwrap();
     assert_eq!(last.height, contents.height);
@@ -36,7 +37,7 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
 /// Opens a new chain of validators 1 to 4 and imports a file.
 fn imported(dir: &Path, file: &[u8]) -> (Chain, SnapshotContents) {
     let chain = open_four(dir, options());
-    let contents = chain.import_snapshot(&mut &file[..]).unwrap();
+    let contents = chain.snapshots().import(&mut &file[..]).unwrap();
     (chain, contents)
 }
 
@@ -62,7 +63,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     assert_eq!(chain.head().validators.epoch(), Epoch(2));
     grow_by(&chain, 7, &[1, 2, 7]);
     let recovery = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
-    let activated = chain.activate(&recovery, None);
+    let activated = chain.recovery().activate(&recovery, None);
     assert!(
         matches!(activated, Ok(Activated::Now { .. })),
         "{activated:?}"
@@ -161,7 +162,10 @@ fn a_stream_keeps_its_checkpoint_while_the_chain_grows() {
         chain: &chain,
         bytes: Vec::new(),
     };
-    assert_eq!(chain.stream_snapshot(&mut stream, true).unwrap(), contents);
+    assert_eq!(
+        chain.snapshots().stream(&mut stream, true).unwrap(),
+        contents
+    );
     assert!(chain.stats().checkpoint > 21, "{:?}", chain.stats());
     assert!(stream.bytes == file);
 }
@@ -186,10 +190,10 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
         record.sign(&chain.spec().chain, &authority())
     };
     // 7 was a validator two epochs ago.
-    let why = refused(chain.activate(&restart([11, 12, 13, 7]), None));
+    let why = refused(chain.recovery().activate(&restart([11, 12, 13, 7]), None));
     assert!(matches!(why, RestartFault::OldValidator(_)), "{why}");
     let record = restart([11, 12, 13, 14]);
-    let activated = chain.activate(&record, None);
+    let activated = chain.recovery().activate(&record, None);
     assert!(
         matches!(activated, Ok(Activated::Now { adopted: None })),
         "{activated:?}"
@@ -214,7 +218,7 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
 
     // The old validators are back, and their chain goes on: it neither follows nor stops.
     grow_by(&old, 13, &[1, 2, 5]);
-    let why = refused(old.activate(&record, None));
+    let why = refused(old.recovery().activate(&record, None));
     assert_eq!(why, RestartFault::ChainGoesOn);
 }
 
@@ -222,7 +226,9 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
 fn a_chain_without_blocks_is_not_exported() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options());
-    let outcome = chain.export_snapshot(&mut Vec::<u8>::new(), false, &mut |_| {});
+    let outcome = chain
+        .snapshots()
+        .export(&mut Vec::<u8>::new(), false, &mut |_| {});
     assert!(
         matches!(outcome, Err(SnapshotFileError::NoBlocks)),
         "{outcome:?}"
@@ -355,7 +361,7 @@ fn changes_of_a_larger_file_are_found_and_not_imported() {
         if round % 20 == 0 {
             let copy_dir = tempfile::tempdir().unwrap();
             let copy = open_four(copy_dir.path(), options());
-            let outcome = copy.import_snapshot(&mut &changed[..]);
+            let outcome = copy.snapshots().import(&mut &changed[..]);
             assert!(outcome.is_err(), "byte {at} changed: {outcome:?}");
         }
     }

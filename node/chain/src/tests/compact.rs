@@ -124,7 +124,7 @@ fn a_colliding_prefix_gives_no_wrong_answer() {
     let chain = switched(dir.path(), uncached());
     let hash = block_txs(9)[1].hash();
     assert_eq!(
-        chain.possible_places(&twin(hash)).unwrap(),
+        chain.indexes().possible_places(&twin(hash)).unwrap(),
         [(Height(9), 1)]
     );
     assert_eq!(place_of(&chain, &twin(hash)).unwrap(), None);
@@ -136,7 +136,7 @@ fn a_colliding_prefix_gives_no_wrong_answer() {
         let add = |store: &axolotl_storage::state_store::StateStore| store.add_index(&other);
         chain.inner.write_store(add).unwrap();
     }
-    assert_eq!(chain.possible_places(&hash).unwrap().len(), 3);
+    assert_eq!(chain.indexes().possible_places(&hash).unwrap().len(), 3);
     assert_eq!(place_of(&chain, &hash).unwrap(), Some((Height(9), 1)));
 
     // A damaged block neither hides the transaction, nor lets another hash pass for unknown.
@@ -170,7 +170,10 @@ fn a_transaction_in_a_pruned_block_is_neither_found_nor_unknown() {
             .drop_below(Height(11), &|_| false)
             .unwrap()
     );
-    let lookup = chain.transaction(&block_txs(6)[0].hash()).unwrap();
+    let lookup = chain
+        .indexes()
+        .transaction(&block_txs(6)[0].hash())
+        .unwrap();
     assert!(
         matches!(lookup, TransactionLookup::NotHeld(Height(6))),
         "{lookup:?}"
@@ -194,7 +197,10 @@ fn damage_costs_one_block_and_a_peer_repairs_it() {
         let damaged = (1..=12).filter(|height| chain.block(Height(*height)).is_err());
         assert_eq!(Vec::from_iter(damaged), [height], "seed {seed}");
         let replacement = scrub::proven(&peer, height);
-        chain.repair(Height(height), &replacement).unwrap();
+        chain
+            .repairs()
+            .repair(Height(height), &replacement)
+            .unwrap();
         drop(chain);
         let chain = open(dir.path(), uncached());
         assert_eq!(scrub::given(&chain, height), replacement, "seed {seed}");

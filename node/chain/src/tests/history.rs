@@ -139,7 +139,7 @@ fn check_proofs(chain: &Chain) {
             .state_root;
         let state = chain.state(height).unwrap();
         for address in [signer(0).address(), STORE, nobody] {
-            let proven = chain.prove(height, &address, &slots).unwrap();
+            let proven = AccountProof::new(chain, height, &address, &slots).unwrap();
             let key = account_key(&address);
             let found = state.account(&key).unwrap();
             assert_eq!(proven.account, found.unwrap_or_default());
@@ -176,7 +176,7 @@ fn blocks_with_logs_are_found_above_and_below_the_checkpoint() {
     chain.close().unwrap();
     grow(&chain, 15);
     let found = |groups: &[Vec<LogTerm>]| -> Vec<u64> {
-        let found = chain.blocks_with_logs(groups, 3..=14).unwrap();
+        let found = chain.indexes().blocks_with_logs(groups, 3..=14).unwrap();
         found.iter().map(|height| height.0).collect()
     };
     let all: Vec<u64> = (3..=14).collect();
@@ -285,16 +285,16 @@ fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
     let signed = record.sign(&chain.spec().chain, &authority());
     append(&chain, block_txs(3), vec![encode_record(&signed)]);
     grow(&chain, 1_200);
-    chain.prune(1_000, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, 1_000, Height(u64::MAX)).unwrap();
     assert_eq!(
         chain.oldest_block(),
         Height(1),
         "no checkpoint stands above them"
     );
     chain.close().unwrap();
-    chain.prune(1_000, Height(2)).unwrap();
+    prune_blocks(&chain, 1_000, Height(2)).unwrap();
     assert_eq!(chain.oldest_block(), Height(1), "another node needs them");
-    chain.prune(1_000, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, 1_000, Height(u64::MAX)).unwrap();
     let oldest = chain.oldest_block();
     assert!((Height(50)..=Height(200)).contains(&oldest), "{oldest}");
     let check = |chain: &Chain| {
@@ -331,7 +331,7 @@ fn pruning_by_size_frees_what_is_asked_and_no_segment_more() {
     chain.close().unwrap();
     let freed_by = |bytes, needed| {
         let before = chain.inner.blocks.total_bytes();
-        chain.prune_bytes(bytes, Height(needed)).unwrap();
+        prune_bytes(&chain, bytes, Height(needed)).unwrap();
         before - chain.inner.blocks.total_bytes()
     };
     assert_eq!(freed_by(0, u64::MAX), 0);
@@ -360,15 +360,15 @@ fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
         append(&chain, block_txs(height), Vec::new());
     }
     let oldest_after_pruning = || {
-        chain.prune(MIN_BLOCKS, Height(u64::MAX)).unwrap();
+        prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
         chain.oldest_block()
     };
     // The checkpoint's thread needs this lock to finish.
     let views = chain.inner.layers.order_views();
     chain.publish().unwrap();
-    assert_eq!(crate::lock(&chain.inner.checkpointer).height(), 1_200);
+    assert_eq!(chain.inner.checkpointer.lock().height(), 1_200);
     assert_eq!(oldest_after_pruning(), Height(1));
     drop(views);
-    crate::lock(&chain.inner.checkpointer).join().unwrap();
+    chain.inner.checkpointer.lock().join().unwrap();
     assert_ne!(oldest_after_pruning(), Height(1));
 }

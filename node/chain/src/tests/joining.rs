@@ -17,7 +17,7 @@ use alloy_consensus::Transaction as _;
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, Hash, SignedRecord};
 use axolotl_ledger::{
-    Tx,
+    ChainSpec, ExecutionError, Tx,
     snapshot::{PartLimits, Progress, read_part},
 };
 use borsh::BorshDeserialize;
@@ -65,12 +65,15 @@ fn many_epochs(dir: &Path) -> Chain {
     let block = built(&chain, block_txs(61), Vec::new());
     let lock = lock_on(&chain, Hash(block.hash.0), None);
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 6]);
-    chain.activate(&record, Some(&block.bytes)).unwrap();
+    chain
+        .recovery()
+        .activate(&record, Some(&block.bytes))
+        .unwrap();
     grow_by(&chain, 90, &[2, 5, 6]);
     let succeeds = chain.head().validators.record_hash();
     let draft = draft(&chain, 8, succeeds, &[1, 2], &[1, 2, 7, 9], None);
     let record = sign(&chain, draft, &[1, 2, 7]);
-    chain.activate(&record, None).unwrap();
+    chain.recovery().activate(&record, None).unwrap();
     grow_by(&chain, 120, &[1, 2, 7]);
     plan(&chain, 9, [2, 7, 9, 10], &[1, 2, 7]);
     grow_by(&chain, SERVED, &[2, 7, 9]);
@@ -83,18 +86,14 @@ fn many_epochs(dir: &Path) -> Chain {
 fn ask(peer: &Chain, request: &SnapshotRequest) -> Option<SnapshotAnswer> {
     let request = borsh::to_vec(request).unwrap();
     let request = SnapshotRequest::try_from_slice(&request).unwrap();
-    let answer = borsh::to_vec(
-        &peer
-            .serve_snapshot(&request, crate::Requester::Other)
-            .unwrap()?,
-    )
-    .unwrap();
+    let answer =
+        borsh::to_vec(&serve_snapshot(peer, &request, crate::Requester::Other).unwrap()?).unwrap();
     Some(SnapshotAnswer::try_from_slice(&answer).unwrap())
 }
 
 /// The block whose state a peer serves to this chain.
 fn served(peer: &Chain, chain: &Chain) -> RawBlock {
-    let former = chain.unfinished_copy().map(|copy| copy.height);
+    let former = chain.state_sync().unfinished_copy().map(|copy| copy.height);
     match ask(peer, &SnapshotRequest::Head(former)) {
         Some(SnapshotAnswer::Head(block)) => block.into(),
         other => panic!("{other:?}"),
@@ -160,7 +159,7 @@ fn join(chain: &Chain, peer: &Chain) {
     let mut copy = begin(peer, chain);
     copy_parts(&mut copy, peer, usize::MAX);
     assert!(copy.is_complete());
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
 }
 
 /// Executes the blocks of a peer up to a height.
@@ -206,7 +205,10 @@ fn check_head(chain: &Chain, peer: &Chain, height: u64) {
     let state = |chain: &Chain| dump(&*chain.state(Height(height)).unwrap());
     assert_eq!(state(chain), state(peer));
     assert_eq!(*chain.sets(), *peer.sets());
-    assert_eq!(chain.newest_record(), peer.newest_record());
+    assert_eq!(
+        chain.recovery().newest_record(),
+        peer.recovery().newest_record()
+    );
 }
 
 /// Checks that the chain has everything that the peer has.
@@ -216,7 +218,7 @@ fn check_all(chain: &Chain, peer: &Chain) {
     assert_eq!(blocks(chain), blocks(peer));
     let logs = |chain: &Chain| {
         let groups = [vec![LogTerm::address(&STORE)]];
-        chain.blocks_with_logs(&groups, 1..=HEAD).unwrap()
+        chain.indexes().blocks_with_logs(&groups, 1..=HEAD).unwrap()
     };
     assert_eq!(logs(chain), logs(peer));
     assert_eq!(logs(chain).len() as u64, HEAD);
@@ -239,7 +241,7 @@ fn the_state_of_a_peer_is_copied_and_the_older_blocks_follow() {
     assert_eq!(copy.progress().share, Progress::WHOLE);
     let mut heads = chain.subscribe();
     heads.mark_unchanged();
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
     assert!(heads.has_changed().unwrap());
     check_head(&chain, &peer, SERVED);
     assert_eq!(chain.oldest_block(), Height(SERVED));
@@ -279,7 +281,7 @@ fn a_young_chain_writes_its_first_checkpoint_when_a_node_asks() {
     let peer = open_four(dir.path(), options(NEVER));
     grow_by(&peer, 2, &[1, 2, 3]);
     assert_eq!(ask(&peer, &SnapshotRequest::Head(None)), None);
-    crate::lock(&peer.inner.checkpointer).join().unwrap();
+    peer.inner.checkpointer.lock().join().unwrap();
     assert!(ask(&peer, &SnapshotRequest::Head(None)).is_some());
 }
 
@@ -288,7 +290,7 @@ fn an_interrupted_copy_goes_on_while_its_state_is_served() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
-    assert_eq!(chain.unfinished_copy(), None);
+    assert_eq!(chain.state_sync().unfinished_copy(), None);
     let mut copy = begin(&peer, &chain);
     assert_eq!(copy_parts(&mut copy, &peer, 7), 7);
     copy.save().unwrap();
@@ -305,7 +307,7 @@ fn an_interrupted_copy_goes_on_while_its_state_is_served() {
         height: Height(SERVED),
         peer: Some(key(1).public()),
     };
-    assert_eq!(chain.unfinished_copy(), Some(unfinished));
+    assert_eq!(chain.state_sync().unfinished_copy(), Some(unfinished));
     let goes_on = copied(dir.path());
     let copy = begin(&peer, &chain);
     assert_eq!(copy.progress(), saved);
@@ -336,7 +338,7 @@ fn a_crash_at_any_step_of_the_adoption_leaves_a_chain_that_goes_on() {
     copy_parts(&mut copy, &peer, usize::MAX);
     copy.save().unwrap();
     let before = copied(dir.path());
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
     let after = copied(dir.path());
     drop(chain);
 
@@ -360,7 +362,7 @@ fn a_crash_at_any_step_of_the_adoption_leaves_a_chain_that_goes_on() {
         );
         let mut copy = begin(&peer, &chain);
         assert_eq!(copy_parts(&mut copy, &peer, usize::MAX), 0, "all was there");
-        chain.adopt(copy).unwrap();
+        chain.state_sync().adopt(copy).unwrap();
         check_head(&chain, &peer, SERVED);
     }
     // The copied store has its checkpoint, and its old name.
@@ -370,7 +372,7 @@ fn a_crash_at_any_step_of_the_adoption_leaves_a_chain_that_goes_on() {
     for dir in [logged, unnoted, written, after] {
         let chain = open_four(dir.path(), options(NEVER));
         check_head(&chain, &peer, SERVED);
-        assert_eq!(chain.unfinished_copy(), None);
+        assert_eq!(chain.state_sync().unfinished_copy(), None);
         follow(&chain, &peer, HEAD);
         fill(&chain, &peer, 1);
         check_all(&chain, &peer);
@@ -404,6 +406,7 @@ fn indexed(
 ) -> Option<crate::AddressTransactions> {
     let all = (Height(0), 0)..(Height(u64::MAX), 0);
     chain
+        .indexes()
         .transactions_of(account, all, order, usize::MAX)
         .unwrap()
 }

@@ -27,15 +27,19 @@ fn a_checkpoint_above_the_log_waits_for_its_blocks() {
     for height in (6..=9).map(Height) {
         let chain = open(dir.path(), options(NEVER));
         assert_eq!(chain.head().height(), Height(9));
-        assert!(chain.has_lost_head());
-        assert_eq!(chain.damaged().borrow().first(), Some(&height));
+        assert!(chain.repairs().has_lost_head());
+        assert_eq!(chain.repairs().damaged().borrow().first(), Some(&height));
         let raw = scrub::proven(&peer, height.0);
         chain
-            .repair(height, &chain.with_receipts(raw.block, raw.proof).unwrap())
+            .repairs()
+            .repair(
+                height,
+                &chain.repairs().with_receipts(raw.block, raw.proof).unwrap(),
+            )
             .unwrap();
     }
     let chain = open(dir.path(), options(NEVER));
-    assert!(!chain.has_lost_head());
+    assert!(!chain.repairs().has_lost_head());
     for height in 6..=9 {
         assert_eq!(scrub::given(&chain, height), scrub::proven(&peer, height));
     }
@@ -49,7 +53,7 @@ fn a_deleted_log_costs_no_state() {
     fs::remove_dir_all(dir.path().join("blocks")).unwrap();
     for _ in 0..2 {
         let chain = open(dir.path(), options(NEVER));
-        assert!(chain.has_lost_head());
+        assert!(chain.repairs().has_lost_head());
         assert_eq!(chain.head().height(), Height(9));
     }
 }
@@ -75,7 +79,10 @@ fn inspection_rewinds_to_the_last_block_and_writes_nothing() {
                 ..options()
             },
         );
-        assert_eq!(view(&chain.rewind(&spec(1_000).1.into()).unwrap()), five);
+        assert_eq!(
+            view(&rewind_chain(chain, &spec(1_000).1.into()).unwrap()),
+            five
+        );
         assert!(files() == before);
     }
 }

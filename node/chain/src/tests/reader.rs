@@ -41,7 +41,7 @@ fn busy(dir: &Path) -> Chain {
 }
 
 fn in_part(chain: &Chain) -> BlockReader {
-    let block = chain.block_reader(BUSY).unwrap().unwrap();
+    let block = BlockReader::new(chain, BUSY).unwrap().unwrap();
     assert!(chain.cached_block(BUSY).is_none());
     block
 }
@@ -81,8 +81,8 @@ fn parts_equal_those_of_the_whole_block() {
     );
     assert_eq!(first.unwrap(), Some(whole.block.transactions[1].hash()));
     assert_eq!(parts(&partial), parts(&BlockReader::from(whole)));
-    assert!(chain.block_reader(Height(0)).unwrap().is_some());
-    assert!(chain.block_reader(Height(3)).unwrap().is_none());
+    assert!(BlockReader::new(&chain, Height(0)).unwrap().is_some());
+    assert!(BlockReader::new(&chain, Height(3)).unwrap().is_none());
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_block_is_cached_when_it_is_small_or_read_repeatedly() {
     }
     for height in [BUSY, Height(2)] {
         assert!(chain.cached_block(height).is_none());
-        chain.block_reader(height).unwrap();
+        BlockReader::new(&chain, height).unwrap();
         assert!(chain.cached_block(height).is_some());
     }
 }
@@ -105,7 +105,7 @@ fn a_partial_read_notes_damage_and_sees_the_repair() {
     let chain = busy(dir.path());
     let (before, good) = (parts(&in_part(&chain)), proven(&chain, BUSY.0));
     damage(dir.path(), &chain, BUSY.0);
-    let error = chain.block_reader(BUSY).unwrap_err();
+    let error = BlockReader::new(&chain, BUSY).unwrap_err();
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
     assert_eq!(noted(&chain), [BUSY.0]);
 
@@ -113,9 +113,9 @@ fn a_partial_read_notes_damage_and_sees_the_repair() {
         receipts: None,
         ..good.clone()
     };
-    chain.repair(BUSY, &without).unwrap();
+    chain.repairs().repair(BUSY, &without).unwrap();
     assert!(in_part(&chain).receipts_lost());
-    chain.repair(BUSY, &good).unwrap();
+    chain.repairs().repair(BUSY, &good).unwrap();
     assert_eq!(parts(&in_part(&chain)), before);
     assert!(noted(&chain).is_empty());
 }
@@ -136,7 +136,7 @@ fn an_inconsistent_record_with_a_valid_checksum_is_damage() {
         };
         chain.inner.blocks.append(&record).unwrap();
         chain.inner.blocks.sync().unwrap();
-        let read = chain.block_reader(BUSY);
+        let read = BlockReader::new(&chain, BUSY);
         let error = read
             .and_then(|block| block.unwrap().transaction(0))
             .unwrap_err();

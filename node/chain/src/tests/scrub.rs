@@ -75,7 +75,7 @@ pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
 pub(super) fn proven(peer: &Chain, height: u64) -> Replacement {
     let (mut replacement, key) = (given(peer, height), KeyPair::from_seed(&[1; 32]));
     let mut one = replacement.proof.certificate().unwrap().clone();
-    one.epoch = peer.validators_at(Height(height)).unwrap().epoch();
+    one.epoch = peer.epochs().validators_at(Height(height)).unwrap().epoch();
     let message = vote_sign_bytes(
         &peer.spec().chain,
         one.epoch,
@@ -100,7 +100,7 @@ pub(super) fn read_on(scrub: &mut Scrub) -> Scrubbed {
 }
 
 pub(super) fn noted(chain: &Chain) -> Vec<u64> {
-    let damaged = chain.damaged();
+    let damaged = chain.repairs().damaged();
     let damaged = damaged.borrow();
     damaged.iter().map(|height| height.0).collect()
 }
@@ -147,13 +147,13 @@ fn damaged_blocks_are_found_and_replaced() {
             change(&|r| r.receipts = Some(Bytes::from_static(b"garbage"))),
         ];
         for (number, wrong) in wrong.iter().enumerate() {
-            let error = chain.repair(Height(height), wrong).unwrap_err();
+            let error = chain.repairs().repair(Height(height), wrong).unwrap_err();
             assert!(
                 matches!(error, StorageError::Repair { .. }),
                 "{height}, {number}: {error}"
             );
         }
-        chain.repair(Height(height), &good).unwrap();
+        chain.repairs().repair(Height(height), &good).unwrap();
     }
     assert_eq!(read_on(&mut scrub), Scrubbed::End);
     assert_eq!(noted(&chain), [0_u64; 0]);
@@ -179,9 +179,11 @@ fn a_lost_tail_below_the_checkpoint_is_noted_and_its_receipts_are_computed_again
     for height in 5..=12 {
         assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(height)));
         let good = given(&peer, height);
-        let found = chain.with_receipts(good.block.clone(), good.proof.clone());
+        let found = chain
+            .repairs()
+            .with_receipts(good.block.clone(), good.proof.clone());
         assert_eq!(found.as_ref(), Some(&good));
-        chain.repair(Height(height), &good).unwrap();
+        chain.repairs().repair(Height(height), &good).unwrap();
     }
     assert_eq!(read_on(&mut scrub), Scrubbed::End);
 }
@@ -202,7 +204,7 @@ fn receipts_are_not_computed_without_the_state_below_their_block() {
     chain.close().unwrap();
     let mut scrub = Scrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(5)));
-    assert_eq!(chain.with_receipts(good.block, good.proof), None);
+    assert_eq!(chain.repairs().with_receipts(good.block, good.proof), None);
 }
 
 #[test]
@@ -232,7 +234,7 @@ fn a_block_whose_receipts_nobody_has_is_replaced_without_them() {
         receipts: None,
         ..given(&peer, 5)
     };
-    chain.repair(Height(5), &without).unwrap();
+    chain.repairs().repair(Height(5), &without).unwrap();
     let block = chain.block(Height(5)).unwrap().unwrap();
     assert!(block.receipts_lost && block.receipts.is_empty());
     assert_eq!(block.block, peer.block(Height(5)).unwrap().unwrap().block);

@@ -91,7 +91,7 @@ impl PreviousRun {
             &self.proofs.certificates,
         );
         // The node could not notice a short consensus log without the head's certificate.
-        if startup.resume == Resume::Consensus && chain.has_lost_head() {
+        if startup.resume == Resume::Consensus && chain.repairs().has_lost_head() {
             startup.resume = Resume::Fetch;
         }
         startup
@@ -117,6 +117,7 @@ fn own_epochs(
         _ => None,
     });
     Ok(chain
+        .recovery()
         .records_since(base)?
         .into_iter()
         .chain(carried)
@@ -129,7 +130,7 @@ fn own_epochs(
 /// # Errors
 /// When the disk fails.
 pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), StorageError> {
-    let damaged = chain.damaged().borrow().clone();
+    let damaged = chain.repairs().damaged().borrow().clone();
     let Some(&first) = damaged.range(chain.oldest_state().next()..).next() else {
         return Ok(());
     };
@@ -155,17 +156,17 @@ pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), Storag
                 &signed.record,
                 spec.genesis.axolotl().quorum,
             )),
-            None => chain.validators_at(height),
+            None => chain.epochs().validators_at(height),
         };
         let proven = validators
             .ok()
             .and_then(|validators| proven_block(&spec.chain, &validators, height, &log, &epochs));
         let Some(replacement) =
-            proven.and_then(|(proof, bytes)| chain.with_receipts(bytes.into(), proof))
+            proven.and_then(|(proof, bytes)| chain.repairs().with_receipts(bytes.into(), proof))
         else {
             continue;
         };
-        match chain.repair(height, &replacement) {
+        match chain.repairs().repair(height, &replacement) {
             Ok(()) => {
                 tracing::info!(%height, "a damaged block was replaced from the consensus log");
             }

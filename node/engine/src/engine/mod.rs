@@ -563,7 +563,8 @@ impl Engine {
     /// Reports a connected peer, which may lack the pending record or the one in force. When the queue
     /// is full, the peer gets the record with the next repetition.
     pub fn peer_connected(&self, peer: PublicKey) {
-        if self.status.borrow().pending.is_some() || self.chain.newest_record().is_some() {
+        if self.status.borrow().pending.is_some() || self.chain.recovery().newest_record().is_some()
+        {
             drop(self.inbox.try_send(Inbound::Connected(peer)));
         }
     }

@@ -305,7 +305,7 @@ impl Runner {
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
         let (mut ordered, mut is_reported) = (Resume::Fetch, false);
-        let mut damaged = self.chain.damaged();
+        let mut damaged = self.chain.repairs().damaged();
         let mut overdue = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
         loop {
             if !self.chain.lacks_state() {
@@ -322,7 +322,7 @@ impl Runner {
                 self.status
                     .send_modify(|status| status.regains = Some(lost.max(head.next())));
                 if lost > head && !std::mem::replace(&mut is_reported, true) {
-                    self.chain.note_damage_found();
+                    self.chain.repairs().note_damage_found();
                     tracing::warn!(%head, %lost, "blocks were damaged on disk; regaining them from the consensus log or from peers before voting");
                 }
             }
@@ -338,7 +338,7 @@ impl Runner {
                 },
                 () = &mut overdue, if !self.chain.lacks_state() => {
                     overdue.set(tokio::time::sleep(IDLE));
-                    let lost = Unfitness::LostBlock(Height(self.chain.head().height().0 + u64::from(!self.chain.has_lost_head())));
+                    let lost = Unfitness::LostBlock(Height(self.chain.head().height().0 + u64::from(!self.chain.repairs().has_lost_head())));
                     self.status.send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost)));
                     self.facts(|facts| facts.unfit = true);
                 }
@@ -389,7 +389,10 @@ impl Runner {
     fn verified_proofs(&mut self) -> Vec<Input> {
         match self.witnesses.is_empty() {
             true => Vec::new(),
-            false => self.chain.with_view(|view| self.witnesses.verify(view)),
+            false => self
+                .chain
+                .recovery()
+                .with_view(|view| self.witnesses.verify(view)),
         }
     }
 

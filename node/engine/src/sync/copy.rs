@@ -14,7 +14,7 @@ use std::{
 use alloy_primitives::Bytes;
 use axolotl_chain::{
     Chain, CopyFault, EpochSurvey, EpochWalk, Lineage, RawBlock, Requester, SnapshotAnswer,
-    SnapshotRequest, StateCopy, UnfinishedCopy,
+    SnapshotRequest, StateCopy, UnfinishedCopy, serve_snapshot,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::snapshot::{PartCheck, Progress, VerifiedPart};
@@ -188,7 +188,7 @@ impl Copier {
     ) -> Copied {
         let mut result = Copied::default();
         let chain = self.chain.clone();
-        let unfinished = tokio::task::spawn_blocking(move || chain.unfinished_copy());
+        let unfinished = tokio::task::spawn_blocking(move || chain.state_sync().unfinished_copy());
         let unfinished = unfinished.await.ok().flatten();
         let prepared = self.choose(&sources, peers, unfinished.as_ref());
         let peers = stop.run_until_cancelled(prepared).await;
@@ -502,7 +502,7 @@ async fn save(mut copy: StateCopy) -> Result<(), Failure> {
 /// Answers a peer that copies this node's state, from bytes to bytes; `None` when it has to ask elsewhere.
 pub fn serve(chain: &Chain, request: &[u8], requester: Requester) -> Option<Bytes> {
     let request = SnapshotRequest::try_from_slice(request).ok()?;
-    match chain.serve_snapshot(&request, requester) {
+    match serve_snapshot(chain, &request, requester) {
         Ok(answer) => {
             let answer = borsh::to_vec(&answer?).expect("writing to a Vec does not fail");
             Some(answer.into())

@@ -163,7 +163,7 @@ impl ProofRequest {
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let height = rpc.view(self.block)?.height;
         let slots: Vec<U256> = self.slots.iter().map(|(slot, _)| (*slot).into()).collect();
-        let proven = rpc.chain().prove(Height(height), &self.address, &slots);
+        let proven = AccountProof::new(rpc.chain(), Height(height), &self.address, &slots);
         let AccountProof {
             account,
             proof,

@@ -143,7 +143,10 @@ impl<'a> Search<'a> {
                 return Ok(Some(SearchLimit::Time));
             }
             let end = to.min(self.next.saturating_add(INDEX_STEP - 1));
-            let heights = rpc.chain().blocks_with_logs(&terms, self.next..=end);
+            let heights = rpc
+                .chain()
+                .indexes()
+                .blocks_with_logs(&terms, self.next..=end);
             for Height(height) in heights.map_err(RpcError::internal)? {
                 self.next = height;
                 if self.json.len() > enough_bytes {

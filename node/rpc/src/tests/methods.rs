@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use alloy_consensus::{Header, TxEip1559};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, TrieAccount, proof::verify_proof};
-use axolotl_chain::{StateHistory, StorageOptions};
+use axolotl_chain::{StateHistory, StorageOptions, prune_blocks};
 use axolotl_common::{CommitCertificate, Height, genesis::DEV_CHAIN_ID};
 use serde_json::{Value, json};
 
@@ -312,7 +312,7 @@ async fn a_search_of_blocks_that_were_dropped_is_refused() {
 
     let chain = &fixture.context.chain;
     chain.close().unwrap();
-    chain.prune(10, Height(u64::MAX)).unwrap();
+    prune_blocks(chain, 10, Height(u64::MAX)).unwrap();
     let Height(oldest) = chain.oldest_block();
     assert!((3..=300).contains(&oldest), "{oldest}");
     for query in &queries {

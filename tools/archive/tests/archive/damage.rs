@@ -203,7 +203,11 @@ async fn a_wrong_password_chain_or_snapshot_changes_nothing() {
     );
 
     let mut snapshot: Vec<u8> = Vec::new();
-    fixture.chain.stream_snapshot(&mut snapshot, true).unwrap();
+    fixture
+        .chain
+        .snapshots()
+        .stream(&mut snapshot, true)
+        .unwrap();
     snapshot.pop();
     let stored = fixture
         .archive

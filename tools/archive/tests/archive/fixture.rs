@@ -5,7 +5,7 @@ use std::{cell::Cell, path::PathBuf, sync::Arc};
 use axolotl_archive::{
     Archive, ArchiveError, Base, Catalog, Credentials, SegmentWriter, Store, Verifier, WriteError,
 };
-use axolotl_chain::{BlockFeed, Chain, Frame, RawBlock, StorageOptions, Timelines};
+use axolotl_chain::{BlockFeed, Chain, Frame, Holdings, RawBlock, StorageOptions, Timelines};
 use axolotl_common::Height;
 use axolotl_service::backup_url::BackupUrl;
 use tempfile::TempDir;
@@ -17,7 +17,7 @@ pub(crate) const PASSWORD: &str = "correct horse";
 pub(crate) const VOTERS: &[u8] = &[1, 2, 3];
 
 pub(crate) fn line(chain: &Chain) -> Timelines {
-    chain.holdings().unwrap().position.timelines
+    Holdings::of(chain).unwrap().position.timelines
 }
 
 pub(crate) fn store(path: PathBuf) -> Store {
@@ -89,7 +89,7 @@ impl Fixture {
     pub(crate) fn put_base(&self, chain: &Chain) -> Base {
         let mut snapshot: Vec<u8> = Vec::new();
         chain.close().unwrap();
-        chain.stream_snapshot(&mut snapshot, true).unwrap();
+        chain.snapshots().stream(&mut snapshot, true).unwrap();
         let stored = self.archive.put_base(chain.spec(), &mut &snapshot[..]);
         stored.unwrap().unwrap().0
     }
@@ -149,12 +149,12 @@ impl Fixture {
         let chain = self.node();
         let imported = self
             .archive
-            .read_base(&route.base, |snapshot| chain.import_snapshot(snapshot));
+            .read_base(&route.base, |snapshot| chain.snapshots().import(snapshot));
         imported.unwrap().unwrap();
         for blocks in self.archive.blocks(&route) {
-            chain.replay(&blocks.unwrap()).unwrap();
+            chain.importer().replay(&blocks.unwrap()).unwrap();
         }
-        assert_eq!(chain.holdings().unwrap().position, position);
+        assert_eq!(Holdings::of(&chain).unwrap().position, position);
         for height in (1..=to).map(Height) {
             let [restored, expected] = [&chain, original].map(|chain| {
                 let hash = chain.block(height).unwrap().unwrap().hash;

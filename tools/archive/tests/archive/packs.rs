@@ -6,7 +6,7 @@ use axolotl_archive::{
     Archive, ArchiveError, Base, Damage, Pack, PackWriter, WriteError, forget_lost_packs,
     read_pack, record_packs, retain,
 };
-use axolotl_chain::{BlockFeed, BlockResults, Chain, FollowFault, Frame, RawBlock};
+use axolotl_chain::{BlockFeed, BlockResults, Chain, FollowFault, Frame, RawBlock, Replacement};
 use axolotl_common::{BlockRanges, Height};
 
 use crate::{
@@ -57,7 +57,7 @@ fn pack(fixture: &Fixture, chain: &Chain, first: u64, last: u64) -> Vec<Pack> {
 fn put_state(fixture: &Fixture) -> Base {
     let (chain, mut snapshot) = (&fixture.chain, Vec::<u8>::new());
     chain.close().unwrap();
-    chain.stream_snapshot(&mut snapshot, false).unwrap();
+    chain.snapshots().stream(&mut snapshot, false).unwrap();
     let stored = fixture.archive.put_base(chain.spec(), &mut &snapshot[..]);
     stored.unwrap().unwrap().0
 }
@@ -69,7 +69,7 @@ fn check(fixture: &Fixture, chain: &Chain, packs: &[Pack]) {
         .flat_map(|pack| read_pack(&fixture.archive, pack).unwrap())
     {
         assert_eq!(
-            chain.replacement(block.proof.height()).unwrap(),
+            Replacement::read(chain, block.proof.height()).unwrap(),
             Some(block)
         );
     }

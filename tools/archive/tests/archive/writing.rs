@@ -29,7 +29,7 @@ pub(crate) fn restart(chain: &Chain, to: u64) {
     let base = (head.height(), Hash(head.hash.0));
     let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
     let signed = record.sign(&chain.spec().chain, &authority());
-    chain.activate(&signed, None).unwrap();
+    chain.recovery().activate(&signed, None).unwrap();
     grow_by(chain, to, &[11, 12, 13]);
 }
 
@@ -62,11 +62,15 @@ pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: boo
         decide(chain, block);
     }
     let forced = sign(chain, forced, &[1, 5, 6]);
-    chain.activate(&forced, Some(&bytes[..])).unwrap();
+    chain
+        .recovery()
+        .activate(&forced, Some(&bytes[..]))
+        .unwrap();
     grow_by(chain, 8, &[1, 5, 6]);
 
     let recovery = draft(chain, 7, in_force(), &[1, 5], &[1, 5, 9, 10], None);
     chain
+        .recovery()
         .activate(&sign(chain, recovery, &[1, 5, 9]), None)
         .unwrap();
     grow_by(chain, 10, &[1, 5, 9]);

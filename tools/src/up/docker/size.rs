@@ -1,6 +1,7 @@
 //! The number of validators of a restored chain. `GENESIS_NODES` in `.env` says which services of the Compose file it has.
 
 use anyhow::Context;
+use axolotl_chain::Holdings;
 use axolotl_common::{NodeId, membership::RecordKind};
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::stored::{Stored, StoredTarget, Write};
@@ -34,7 +35,7 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
     let first = staging.node(&NodeId::numbered(1));
     if nodes == SERVICES && !has_target && first.exists() {
         // No block has the restart's record yet, so these are the lost validators.
-        let holdings = read_chain(&first, &node_password(args))?.holdings()?;
+        let holdings = Holdings::of(&read_chain(&first, &node_password(args))?)?;
         let target = holdings.position.validators.len();
         if target > nodes {
             let setting = StoredTarget::NEXT_SETTING;

@@ -75,11 +75,14 @@ fn the_parameter_record_of_an_adopted_block_takes_force_at_its_height() {
         let (hash, request) = params_request(&chain, height);
         let (block, lock) = locked(&chain, vec![request], Some(Epoch(2)));
         let draft = draft(&chain, 5, hash, &[2, 3], &[2, 3, 6, 7], Some(lock));
-        chain.stage(ballot(1), &draft, Some(&block)).unwrap();
+        chain
+            .recovery()
+            .stage(ballot(1), &draft, Some(&block))
+            .unwrap();
         assert!(chain.params().unwrap().next.is_none(), "only staged");
 
         let record = sign(&chain, draft, &[2, 3, 6]);
-        let adopted = activated(chain.activate(&record, None)).unwrap();
+        let adopted = activated(chain.recovery().activate(&record, None)).unwrap();
         assert_eq!(adopted.block.record().unwrap().record.number, Epoch(2));
         assert_eq!(chain.head().place(), (4, Epoch(5)));
         assert_goes_on(dir.path(), chain, first, &[2, 3, 6]);
@@ -103,7 +106,7 @@ fn scheduled_parameters_outlast_a_recovery_before_their_height() {
         let (block, lock) = locked(&chain, Vec::new(), None);
         let draft = two_survive(&chain, 5, adopts.then_some(lock));
         let record = sign(&chain, draft, &[1, 2, 6]);
-        activated(chain.activate(&record, Some(&block)));
+        activated(chain.recovery().activate(&record, Some(&block)));
         assert_eq!(chain.head().place(), (head + u64::from(adopts), Epoch(5)));
         assert_goes_on(dir.path(), chain, FIRST, &[1, 2, 6]);
     }

@@ -40,17 +40,20 @@ fn a_chain_against_the_base_is_a_conflict() {
     // Blocks above the base ...
     grow_by(&chain, 4, &[1, 2, 3]);
     let before = standing(&chain);
-    let conflict = chain.activate(&base_two, None).unwrap_err();
+    let conflict = chain.recovery().activate(&base_two, None).unwrap_err();
     assert!(is_above(&conflict), "{conflict}");
-    let staged = chain.stage(ballot(1), &base_two.record, None).unwrap_err();
+    let staged = chain
+        .recovery()
+        .stage(ballot(1), &base_two.record, None)
+        .unwrap_err();
     assert!(is_above(&staged), "{staged}");
     // ... and another block at the base.
     let (_dir, forked) = three_blocks();
     append_empty(&forked);
-    let conflict = forked.activate(&adopting, None).unwrap_err();
+    let conflict = forked.recovery().activate(&adopting, None).unwrap_err();
     assert!(is_fork(&conflict), "{conflict}");
     append_empty(&forked);
-    let conflict = forked.activate(&adopting, None).unwrap_err();
+    let conflict = forked.recovery().activate(&adopting, None).unwrap_err();
     assert!(is_fork(&conflict), "{conflict}");
     assert_eq!(standing(&chain), before);
 }
@@ -70,12 +73,16 @@ fn a_base_above_the_head_waits_for_sync() {
         ),
     ] {
         let (base, head) = (Height(base), Height(1));
-        let behind = misplaced(young.activate(&record, Some(&block)));
+        let behind = misplaced(young.recovery().activate(&record, Some(&block)));
         assert_eq!(behind, Misplaced::Behind { base, head });
-        let staged = misplaced(young.stage(ballot(1), &record.record, Some(&block)));
+        let staged = misplaced(
+            young
+                .recovery()
+                .stage(ballot(1), &record.record, Some(&block)),
+        );
         assert_eq!(staged, Misplaced::Behind { base, head });
     }
-    assert!(young.staged().is_none() && young.newest_record().is_none());
+    assert!(young.recovery().staged().is_none() && young.recovery().newest_record().is_none());
 }
 
 type Change = fn(&mut EpochRecord);
@@ -103,7 +110,7 @@ fn a_record_that_does_not_follow_is_refused() {
         sign(&chain, planned, &enough),
         sign(&chain, bare, &enough),
     ] {
-        let refused = chain.activate(&false_one, None).unwrap_err();
+        let refused = chain.recovery().activate(&false_one, None).unwrap_err();
         assert!(
             matches!(refused, RecordError::Misplaced(Misplaced::Malformed(_))),
             "{refused}"
@@ -128,12 +135,16 @@ fn a_record_that_does_not_follow_is_refused() {
     for (what, change) in changes {
         let mut record = good();
         change(&mut record);
-        let staged = chain.stage(ballot(1), &record, None).unwrap_err();
+        let staged = chain
+            .recovery()
+            .stage(ballot(1), &record, None)
+            .unwrap_err();
         assert!(
             matches!(staged, RecordError::Misplaced(Misplaced::Void(_))),
             "{what}: {staged}"
         );
         let refused = chain
+            .recovery()
             .activate(&sign(&chain, record, &enough), None)
             .unwrap_err();
         assert!(
@@ -142,14 +153,17 @@ fn a_record_that_does_not_follow_is_refused() {
         );
     }
     for by in [&[1, 2][..], &[1, 5, 6], &[]] {
-        let refused = chain.activate(&sign(&chain, good(), by), None).unwrap_err();
+        let refused = chain
+            .recovery()
+            .activate(&sign(&chain, good(), by), None)
+            .unwrap_err();
         assert!(
             matches!(refused, RecordError::Misplaced(Misplaced::Void(_))),
             "{by:?}: {refused}"
         );
     }
     assert_eq!(standing(&chain), before);
-    assert!(chain.staged().is_none());
+    assert!(chain.recovery().staged().is_none());
     reopened(dir.path(), chain);
 }
 
@@ -173,12 +187,13 @@ fn an_adopted_block_must_be_the_one_and_must_execute() {
         (&record, &block[..block.len() - 1]),
         (&unsound, &bad_state.encode()[..]),
     ] {
-        let refused = chain.activate(record, Some(bytes)).unwrap_err();
+        let refused = chain.recovery().activate(record, Some(bytes)).unwrap_err();
         assert!(
             matches!(refused, RecordError::Misplaced(Misplaced::Block(_))),
             "{refused}"
         );
         let staged = chain
+            .recovery()
             .stage(ballot(1), &record.record, Some(bytes))
             .unwrap_err();
         assert!(
@@ -187,5 +202,5 @@ fn an_adopted_block_must_be_the_one_and_must_execute() {
         );
     }
     assert_eq!(chain.head().place(), (3, Epoch(0)));
-    activated(chain.activate(&record, Some(&block)));
+    activated(chain.recovery().activate(&record, Some(&block)));
 }

@@ -50,7 +50,7 @@ fn the_records_of_a_chain_show_the_newest_authority() {
         acknowledgements: sign(&peer, draft.clone(), &[1, 2, 5]).acknowledgements,
         ..by_successor(&peer, 2, draft)
     };
-    peer.activate(&record, None).unwrap();
+    peer.recovery().activate(&record, None).unwrap();
     assert_eq!(generation(&peer), 2, "by a record between blocks");
     grow_by(&peer, 9, &[1, 2, 5]);
     drop(peer);

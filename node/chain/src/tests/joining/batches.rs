@@ -47,7 +47,7 @@ proptest! {
             copy.give_back(check.request().clone());
         }
         copy_parts(&mut copy, &peer, usize::MAX);
-        prop_assert!(chain.adopt(copy).unwrap());
+        prop_assert!(chain.state_sync().adopt(copy).unwrap());
         check_head(&chain, &peer, 60);
         // The branches are there, too.
         grow_by(&peer, 63, &[1, 2, 3]);

@@ -25,7 +25,7 @@ fn use_gas(chain: &Chain, gas: u64) {
 /// first request may have started is written: a slow disk outlasts that request.
 fn replayed(peer: &Chain, wanted: Option<Height>) -> u64 {
     ask(peer, &SnapshotRequest::Head(wanted));
-    crate::lock(&peer.inner.checkpointer).join().unwrap();
+    peer.inner.checkpointer.lock().join().unwrap();
     match ask(peer, &SnapshotRequest::Head(wanted)) {
         Some(SnapshotAnswer::Head(block)) => peer.head().height().0 - block.proof.height().0,
         other => panic!("{other:?}"),

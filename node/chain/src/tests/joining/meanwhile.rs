@@ -38,7 +38,7 @@ fn a_copy_outlives_checkpoints_dropped_blocks_and_new_validators_of_its_peer() {
     advance(&peer, head, &[1, 2, 8]);
     peer.close().unwrap();
     // Without the copy all blocks but the last thousand would go.
-    peer.prune(MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&peer, MIN_BLOCKS, Height(u64::MAX)).unwrap();
     let oldest = peer.oldest_block();
     assert!((Height(2)..=Height(BEGUN)).contains(&oldest), "{oldest}");
 
@@ -49,7 +49,7 @@ fn a_copy_outlives_checkpoints_dropped_blocks_and_new_validators_of_its_peer() {
             other => panic!("{request:?}: {other:?}"),
         }
     }
-    assert!(chain.adopt(copy).unwrap());
+    assert!(chain.state_sync().adopt(copy).unwrap());
     assert_eq!(dump(&*chain.state(Height(BEGUN)).unwrap()), expected);
     follow(&chain, &peer, head);
     check_head(&chain, &peer, head);

@@ -80,7 +80,7 @@ fn a_forged_certificate_reaches_nobody_as_verified_and_is_replaced() {
         chain.unverified_blocks(height, 1, 1).unwrap()[0].proof,
         forged.proof
     );
-    assert!(chain.damaged().borrow().is_empty());
+    assert!(chain.repairs().damaged().borrow().is_empty());
     assert_eq!(
         chain.raw_blocks(Height(95), 10, usize::MAX).unwrap().len(),
         5
@@ -91,27 +91,29 @@ fn a_forged_certificate_reaches_nobody_as_verified_and_is_replaced() {
     ));
     assert!(
         chain
-            .export_snapshot(&mut Vec::new(), true, &mut |_| {})
+            .snapshots()
+            .export(&mut Vec::new(), true, &mut |_| {})
             .is_err()
     );
     assert_eq!(
         Scrub::at(chain.clone(), height).step().unwrap(),
         Scrubbed::Damaged(height)
     );
-    assert!(chain.repair(height, &forged).is_err());
+    assert!(chain.repairs().repair(height, &forged).is_err());
 
     let without_receipts = Replacement {
         receipts: None,
         ..given(&peer, 100)
     };
-    chain.repair(height, &without_receipts).unwrap();
+    chain.repairs().repair(height, &without_receipts).unwrap();
     check_all(&chain, &peer);
     assert_eq!(
         chain.inner.blocks.marks().unverified_below(),
         Height(SERVED)
     );
     chain
-        .export_snapshot(&mut Vec::new(), true, &mut |_| {})
+        .snapshots()
+        .export(&mut Vec::new(), true, &mut |_| {})
         .unwrap();
     assert_eq!(
         chain.inner.blocks.marks().unverified_below(),
@@ -132,22 +134,25 @@ fn receipts_that_arrive_late_are_found_by_searches_for_logs() {
 
     let chain = open_four(dirs[1].path(), options(NEVER));
     let lacking = one(40).with(&one(41)).with(&one(150));
-    assert_eq!(chain.without_receipts(), lacking);
+    assert_eq!(chain.repairs().without_receipts(), lacking);
     let other = [vec![LogTerm::address(&Address::ZERO)]];
-    let suspects = chain.blocks_with_logs(&other, 1..=HEAD).unwrap();
+    let suspects = chain.indexes().blocks_with_logs(&other, 1..=HEAD).unwrap();
     assert_eq!(
         BlockRanges::from_iter(suspects),
         lacking,
         "a search must fail there"
     );
-    while let Some(height) = chain.find_without_receipts(&lacking).unwrap() {
-        chain.repair(height, &given(&peer, height.0)).unwrap();
+    while let Some(height) = chain.repairs().find_without_receipts(&lacking).unwrap() {
+        chain
+            .repairs()
+            .repair(height, &given(&peer, height.0))
+            .unwrap();
     }
-    assert!(chain.without_receipts().is_empty());
+    assert!(chain.repairs().without_receipts().is_empty());
     check_all(&chain, &peer);
     let own = [vec![LogTerm::address(&STORE)]];
     assert_eq!(
-        chain.blocks_with_logs(&own, 42..=43).unwrap(),
+        chain.indexes().blocks_with_logs(&own, 42..=43).unwrap(),
         [Height(42), Height(43)]
     );
 }
@@ -163,7 +168,7 @@ fn the_scrub_marks_blocks_that_an_earlier_release_stored_without_receipts() {
         .unwrap();
     let mut scrub = Scrub::new(chain.clone());
     while scrub.step().unwrap() != Scrubbed::End {}
-    assert_eq!(chain.without_receipts(), one(7));
+    assert_eq!(chain.repairs().without_receipts(), one(7));
 }
 
 #[test]
@@ -207,7 +212,7 @@ fn senders_come_from_signatures_and_a_wrong_contract_address_is_refused() {
             .senders()
             .is_empty()
     );
-    let reader = chain.block_reader(Height(1)).unwrap().unwrap();
+    let reader = BlockReader::new(&chain, Height(1)).unwrap().unwrap();
     let whole = chain.block(Height(1)).unwrap().unwrap();
     for (index, tx) in txs.iter().enumerate() {
         assert_eq!(
@@ -253,7 +258,9 @@ fn the_data_of_a_stopped_node_is_read_without_its_state_and_never_changed() {
 fn a_snapshot_gives_its_blocks_or_its_state_alone() {
     let (peer, _, _dirs) = joined();
     let mut file = Vec::new();
-    peer.export_snapshot(&mut file, true, &mut |_| {}).unwrap();
+    peer.snapshots()
+        .export(&mut file, true, &mut |_| {})
+        .unwrap();
     let mut blocks = Vec::new();
     let mut take = |run: Vec<Replacement>| blocks.splice(..0, run).next().is_none();
     crate::read_snapshot_blocks(peer.spec(), &mut &file[..], &mut take).unwrap();
@@ -264,7 +271,14 @@ fn a_snapshot_gives_its_blocks_or_its_state_alone() {
 
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options(NEVER));
-    assert_eq!(chain.import_state(&mut &file[..]).unwrap().older_blocks, 0);
+    assert_eq!(
+        chain
+            .snapshots()
+            .import_state(&mut &file[..])
+            .unwrap()
+            .older_blocks,
+        0
+    );
     check_head(&chain, &peer, SERVED);
 }
 

@@ -87,7 +87,10 @@ fn a_chain_without_its_block_log_refuses_no_correct_block() {
 
         let chain = open_four(dir.path(), options(NEVER));
         for height in 1..=HEAD {
-            chain.repair(Height(height), &given(&peer, height)).unwrap();
+            chain
+                .repairs()
+                .repair(Height(height), &given(&peer, height))
+                .unwrap();
         }
         assert_eq!(chain.oldest_block(), Height(backfilled));
         fill(&chain, &peer, 1);

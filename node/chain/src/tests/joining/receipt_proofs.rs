@@ -41,6 +41,7 @@ fn restore(chain: &Chain) {
         [11, 12, 13, 14].map(member).into(),
     );
     chain
+        .recovery()
         .activate(&record.sign(&chain.spec().chain, &authority()), None)
         .unwrap();
 }
@@ -57,7 +58,10 @@ fn eventful(name: &str) -> (TempDir, Chain) {
     let block = built(&chain, block_txs(6), Vec::new());
     let lock = lock_on(&chain, Hash(block.hash.0), None);
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 6]);
-    chain.activate(&record, Some(&block.bytes)).unwrap();
+    chain
+        .recovery()
+        .activate(&record, Some(&block.bytes))
+        .unwrap();
     grow_by(&chain, 8, &[1, 2, 5]);
     let succeeds = chain.head().validators.record_hash();
     let forced = EpochRecord {
@@ -65,6 +69,7 @@ fn eventful(name: &str) -> (TempDir, Chain) {
         ..draft(&chain, 6, succeeds, &[1], &[1, 21, 22, 23], None)
     };
     chain
+        .recovery()
         .activate(&sign(&chain, forced, &[1, 21, 22]), None)
         .unwrap();
     grow_by(&chain, 10, &[1, 21, 22]);
@@ -377,7 +382,7 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
     );
 
     let expected = verified(&chain, 1_200, 1);
-    chain.prune(MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
     assert!(matches!(
         prove(&chain, (Height(20), 1), query),
         Err(Unprovable::NotHeld(Height(20)))

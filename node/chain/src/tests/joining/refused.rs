@@ -99,7 +99,7 @@ fn wrong_parts_are_refused_and_can_be_asked_for_again() {
     }
     copy.give_back(request);
     copy_parts(&mut copy, &peer, usize::MAX);
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
     check_head(&chain, &peer, SERVED);
 
     // A state that is not served any more, or never was.
@@ -139,7 +139,7 @@ fn records_beside_the_served_block_are_not_believed() {
     let walk = walk(&peer, &chain, &head);
     let mut copy = walk.copy(&head, receipts.as_ref()).unwrap();
     copy_parts(&mut copy, &peer, usize::MAX);
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
     check_head(&chain, &peer, 31);
     drop(chain);
     let chain = open_four(dir.path(), options(NEVER));

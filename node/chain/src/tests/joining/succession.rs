@@ -5,7 +5,7 @@ use super::*;
 /// Returns the numbers of all epochs, each found as the successor of the one before.
 fn numbers(chain: &Chain) -> Vec<u64> {
     let next = |epoch: &Epoch| {
-        let change = chain.successor(*epoch).unwrap()?;
+        let change = chain.epochs().successor(*epoch).unwrap()?;
         assert_eq!(change.predecessor.number, *epoch);
         Some(change.signed.record.number)
     };
@@ -34,6 +34,6 @@ fn records_above_the_checkpoint_and_above_the_head_are_found() {
     assert_eq!(numbers(&chain), [0, 3]);
     grow_by(&chain, 6, &[1, 2, 3]);
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 6]);
-    chain.activate(&record, None).unwrap();
+    chain.recovery().activate(&record, None).unwrap();
     assert_eq!(numbers(&chain), [0, 3, 5]);
 }

@@ -37,17 +37,17 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
         ) && !fault.is_peer_fault(),
         "{fault:?}"
     );
-    assert_eq!(chain.unfinished_copy(), None);
+    assert_eq!(chain.state_sync().unfinished_copy(), None);
 
     // That it was asked is enough: perhaps there is no next block before others have joined.
-    crate::lock(&peer.inner.checkpointer).join().unwrap();
+    peer.inner.checkpointer.lock().join().unwrap();
     let new = served(&peer, &chain);
     assert_eq!(place(&peer, &new), (Height(40), Epoch(3)));
     let fault = taken(&new, 4).unwrap_err();
     assert!(matches!(fault, CopyFault::OldEpoch { .. }), "{fault:?}");
     let mut copy = taken(&new, 3).unwrap();
     copy_parts(&mut copy, &peer, usize::MAX);
-    chain.adopt(copy).unwrap();
+    chain.state_sync().adopt(copy).unwrap();
     check_head(&chain, &peer, 40);
 }
 
@@ -59,13 +59,13 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     peer.close().unwrap();
     grow_by(&peer, 40, &[1, 2, 3]);
     let record = sign(&peer, two_survive(&peer, 5, None), &[1, 2, 6]);
-    peer.activate(&record, None).unwrap();
+    peer.recovery().activate(&record, None).unwrap();
     let chain = open_four(dir.path(), options(NEVER));
 
     // The next block needs validators that have not joined yet.
     let old = served(&peer, &chain);
     assert_eq!(place(&peer, &old), (Height(30), Epoch(0)));
-    crate::lock(&peer.inner.checkpointer).join().unwrap();
+    peer.inner.checkpointer.lock().join().unwrap();
     let head = served(&peer, &chain);
     assert_eq!(place(&peer, &head), (Height(40), Epoch(5)));
     let receipts = peer.raw_receipts(Height(40)).unwrap();
@@ -90,7 +90,7 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     let mut copy = taken(&head).unwrap();
     assert_eq!(copy.epoch(), Epoch(5));
     copy_parts(&mut copy, &peer, usize::MAX);
-    assert!(chain.adopt(copy).unwrap());
+    assert!(chain.state_sync().adopt(copy).unwrap());
     check_head(&chain, &peer, 40);
     drop(chain);
     let chain = open_four(dir.path(), options(NEVER));
@@ -112,7 +112,7 @@ fn a_quorum_of_the_next_validators_proves_the_block_that_names_them_in_their_epo
 
         // The next block needs validators that have not joined yet. A newer checkpoint is written where that helps.
         assert_eq!(place(&peer, &served(&peer, &chain)), (Height(30), Epoch(0)));
-        crate::lock(&peer.inner.checkpointer).join().unwrap();
+        peer.inner.checkpointer.lock().join().unwrap();
         let is_newer = peer.inner.layers.base().height() == 40;
         assert_eq!(is_newer, proven == Epoch(3));
         peer.close().unwrap();
@@ -128,7 +128,7 @@ fn a_quorum_of_the_next_validators_proves_the_block_that_names_them_in_their_epo
         let mut copy = copy.unwrap();
         assert_eq!(copy.epoch(), Epoch(3));
         copy_parts(&mut copy, &peer, usize::MAX);
-        assert!(chain.adopt(copy).unwrap());
+        assert!(chain.state_sync().adopt(copy).unwrap());
         check_head(&chain, &peer, 40);
         grow_by(&chain, 42, &[1, 2, 8]);
     }
@@ -206,7 +206,7 @@ fn a_file_with_older_blocks_proves_them_however_their_epochs_began() {
     let chain = many_epochs(dir.path());
     chain.close().unwrap();
     let mut file = Vec::new();
-    let contents = chain.export_snapshot(&mut file, true, &mut |_| {});
+    let contents = chain.snapshots().export(&mut file, true, &mut |_| {});
     let contents = contents.unwrap();
     let found = (contents.epochs, contents.older_blocks);
     assert_eq!(found, (EPOCHS.len() as u64, HEAD - 1));
@@ -263,10 +263,10 @@ fn blocks_from_before_the_copy_do_not_hide_the_gap_above_them() {
     follow(&chain, &peer, 300);
     join(&chain, &peer);
     // Block 250 is there, and 301 is not.
-    chain.prune(1_000, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, 1_000, Height(u64::MAX)).unwrap();
     assert_eq!(chain.oldest_block(), Height(1_250));
     assert_eq!(fill_missing(&chain, &peer, 1), 1_249 - 300);
-    chain.prune(1_000, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, 1_000, Height(u64::MAX)).unwrap();
     let oldest = chain.oldest_block();
     assert!(oldest > Height(1) && oldest <= Height(250), "{oldest}");
 }

@@ -141,7 +141,7 @@ impl Runner {
     }
 
     fn situation(&self) -> Situation {
-        let (head, staged) = (self.chain.head(), self.chain.staged());
+        let (head, staged) = (self.chain.head(), self.chain.recovery().staged());
         let mandate = *self.mandate.borrow();
         let decided = self.status.borrow().last_decided;
         let known = self.network.peers();
@@ -169,7 +169,7 @@ impl Runner {
             },
             validators: Arc::clone(&head.validators),
             sets: self.chain.sets(),
-            newest: self.chain.newest_record(),
+            newest: self.chain.recovery().newest_record(),
             staged: staged.as_ref().map(|staged| StagedDraft {
                 ballot: staged.ballot,
                 draft: Box::new(EpochRecord::clone(&staged.draft)),
@@ -274,7 +274,10 @@ impl Runner {
 
     /// Updates the seals that the status exchange reports to each validator.
     pub(super) fn note_seals(&self) {
-        let (staged, newest) = (self.chain.staged(), self.chain.newest_record());
+        let (staged, newest) = (
+            self.chain.recovery().staged(),
+            self.chain.recovery().newest_record(),
+        );
         let drafts = staged.iter().filter_map(|s| s.draft.handover.as_deref());
         let records = newest.iter().filter_map(|r| r.record.handover.as_deref());
         let seals = seals_in(drafts.chain(records)).into_iter();

@@ -373,7 +373,7 @@ async fn the_locked_block_is_adopted_by_its_holder_and_by_who_must_fetch_it() {
             "the block is final"
         );
         assert_eq!(node.runner.validator.driver().height(), Some(Height(2)));
-        assert_eq!(node.runner.chain.staged(), None);
+        assert_eq!(node.runner.chain.recovery().staged(), None);
     }
 }
 

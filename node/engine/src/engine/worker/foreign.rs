@@ -52,7 +52,7 @@ impl Worker {
         copy: StateCopy,
         reply: oneshot::Sender<Option<Height>>,
     ) -> Result<(), EngineError> {
-        let adopted = self.chain.adopt(copy)?;
+        let adopted = self.chain.state_sync().adopt(copy)?;
         if adopted {
             self.jump()?;
         }
@@ -127,7 +127,7 @@ impl Worker {
             Some(kept) => Ok(Ok(kept.executed)),
             None => self.execution(&raw.block, &Unlimited),
         };
-        match chain.apply(&raw, execute)? {
+        match chain.importer().apply(&raw, execute)? {
             Err(Rejection::Record {
                 why: Misplaced::Conflict(why),
                 ..
@@ -153,7 +153,7 @@ impl Worker {
         block: Option<&[u8]>,
         mined: &mut Vec<Tx>,
     ) -> Result<Result<Activated, Misplaced>, EngineError> {
-        match self.chain.activate(record, block) {
+        match self.chain.recovery().activate(record, block) {
             Ok(activated) => {
                 if let Activated::Now {
                     adopted: Some(adopted),
@@ -193,7 +193,7 @@ impl Worker {
         block: Option<&[u8]>,
         reply: oneshot::Sender<Result<(), Misplaced>>,
     ) -> Result<(), EngineError> {
-        let outcome = match self.chain.stage(ballot, draft, block) {
+        let outcome = match self.chain.recovery().stage(ballot, draft, block) {
             Err(RecordError::Storage(error)) => return Err(error.into()),
             Err(RecordError::Misplaced(why)) => Err(why),
             Ok(()) => Ok(()),

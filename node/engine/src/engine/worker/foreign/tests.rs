@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use alloy_primitives::Bytes as AlloyBytes;
-use axolotl_chain::{Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions};
+use axolotl_chain::{
+    Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions, serve_snapshot,
+};
 use axolotl_common::{BlockProof, Epoch, Hash, Height, KeyPair, recovery::StatedLock};
 use axolotl_txpool::{Origin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
@@ -19,10 +21,11 @@ fn eventful(dir: &Path) -> Chain {
     let chain = open_four(dir, StorageOptions::default());
     grow_by(&chain, 3, &[1, 2, 3]);
     let first = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
-    chain.activate(&first, None).unwrap();
+    chain.recovery().activate(&first, None).unwrap();
     let in_force = |chain: &Chain| chain.head().validators.record_hash();
     let again = draft(&chain, 7, in_force(&chain), &[1, 5], &[1, 5, 3, 4], None);
     chain
+        .recovery()
         .activate(&sign(&chain, again, &[1, 5, 3]), None)
         .unwrap();
     grow_by(&chain, 6, &[1, 5, 3]);
@@ -36,6 +39,7 @@ fn eventful(dir: &Path) -> Chain {
         Some(lock),
     );
     chain
+        .recovery()
         .activate(&sign(&chain, last, &[1, 5, 8]), Some(&block))
         .unwrap();
     grow_by(&chain, 9, &[1, 7, 8]);
@@ -118,7 +122,10 @@ fn a_joiner_crosses_epochs_that_began_with_a_recovery() {
         let (own, other) = (worker.chain.head(), chain.head());
         assert_eq!((own.hash, own.validators.epoch()), (other.hash, Epoch(9)));
         assert_eq!(worker.chain.sets(), chain.sets());
-        assert_eq!(worker.chain.newest_record(), chain.newest_record());
+        assert_eq!(
+            worker.chain.recovery().newest_record(),
+            chain.recovery().newest_record()
+        );
         assert_eq!(sync_blocks(&worker.chain, 1), blocks, "and serves the same");
         let heads = std::iter::from_fn(|| answers.try_recv().ok());
         let last = heads.filter_map(|done| match done {
@@ -146,7 +153,7 @@ fn after_an_adoption_the_pool_checks_every_sender() {
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
     let ask = |request| {
-        peer.serve_snapshot(&request, axolotl_chain::Requester::Other)
+        serve_snapshot(&peer, &request, axolotl_chain::Requester::Other)
             .unwrap()
             .unwrap()
     };
@@ -308,5 +315,5 @@ fn a_draft_is_staged_by_the_worker() {
             "attempt {attempt}"
         );
     }
-    assert_eq!(worker.chain.staged().unwrap().ballot, ballot(2));
+    assert_eq!(worker.chain.recovery().staged().unwrap().ballot, ballot(2));
 }

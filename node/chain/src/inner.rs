@@ -1,40 +1,120 @@
-//! Writing: applies, logs and publishes blocks.
+//! The state that the chain and its parts share, and the steps on it: applying, logging, publishing and reading blocks.
 
 use std::{
-    sync::{Arc, PoisonError, atomic::Ordering},
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Instant,
 };
 
-use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, Height, limits::MAX_RECORDS_AHEAD_BYTES};
+use alloy_primitives::{B256, Bytes};
+use axolotl_common::{BlockProof, Epoch, Height, ParamsSchedule, limits::MAX_RECORDS_AHEAD_BYTES};
 use axolotl_ledger::{
-    Block, ExecutedBlock, ExecutionError, Receipt, TimeLimit, execute_block, failures,
-    receipts::are_receipts_of,
+    Block, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, Receipt, StateError,
+    TimeLimit, execute_block, failures, receipts::are_receipts_of,
 };
 use axolotl_storage::{
-    block_log::{BlockRecord, NewBlock, RecordFault, decode_receipts},
+    block_log::{BlockLog, BlockRecord, NewBlock, RecordFault, decode_receipts},
     replaced_state::Replaced,
+    state_store::{StateStore, StoreError},
 };
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
 
 use super::{
-    Inner, RawBlock, StorageError, StoredBlock,
+    ChainMetrics, FatalFault, Head, RawBlock, StateUnavailable, StorageError, StorageOptions,
+    StoredBlock,
+    cache::BlockCache,
+    checkpoint::{Checkpointer, Checkpoints},
     epochs::Tip,
     error::RepairFault,
     follow::begins_epoch,
-    layers::StateAt,
-    lock,
+    format::follow_format,
+    layers::{Layers, StateAt},
     open::{STATE_FILE, decode},
+    priority::at_low_priority,
+    records::{RecordStore, Staging},
+    serve::Served,
 };
 
 /// Damaged blocks that are noted; a pass over the log finds the others.
 pub(super) const MAX_NOTED: usize = 1_024;
 
+/// The state behind every clone of a [`Chain`](crate::Chain). The crate's page lists the locks.
+#[derive(Debug)]
+pub(super) struct Inner {
+    pub(super) spec: Arc<ChainSpec>,
+    /// The data directory.
+    pub(super) dir: PathBuf,
+    pub(super) options: StorageOptions,
+    pub(super) cores: Cores,
+    pub(super) layers: Arc<Layers>,
+    /// Whether the store is empty: the state of a peer is awaited.
+    pub(super) lacks_state: AtomicBool,
+    /// Whether the state has reached the end of the log, so that no store is kept aside any more.
+    pub(super) is_state_complete: AtomicBool,
+    pub(super) blocks: Arc<BlockLog>,
+    pub(super) tip_lock: RwLock<()>,
+    pub(super) tip: RwLock<Tip>,
+    pub(super) head: watch::Sender<Arc<Head>>,
+    pub(super) cache: Mutex<BlockCache>,
+    /// The parameters in the state of the block with this hash: they are asked for with every transaction.
+    pub(super) params: Mutex<Option<(B256, ParamsSchedule)>>,
+    /// The epoch record under which the compact formats were found forbidden. Only another record can allow them.
+    pub(super) compact_refused_at: Mutex<Option<axolotl_common::Hash>>,
+    /// Checkpoints that are served to nodes which copy the state.
+    pub(super) served: Mutex<Served>,
+    /// Held while the lowest height with a block changes: by an adopted state, by older blocks, and by dropping some.
+    pub(super) oldest_moves: Mutex<()>,
+    pub(super) checkpointer: Mutex<Checkpointer>,
+    pub(super) records: Mutex<RecordStore>,
+    pub(super) staging: Mutex<Staging>,
+    /// Blocks that were found damaged and have not been repaired yet.
+    pub(super) damaged: watch::Sender<BTreeSet<Height>>,
+    /// The fatal error after which nothing may be written.
+    pub(super) failed: OnceLock<Arc<FatalFault>>,
+    pub(super) metrics: ChainMetrics,
+    pub(super) genesis: Arc<StoredBlock>,
+    /// Height and scan start of the block log when it was opened.
+    pub(super) logged: (Height, u64),
+    /// See [`records::reached`](crate::records::reached).
+    pub(super) reached: (Epoch, Height),
+    /// When a damaged or lost block was last found.
+    pub(super) damage_found: Mutex<Option<Instant>>,
+}
+
 impl Inner {
+    pub(super) fn lacks_state(&self) -> bool {
+        self.lacks_state.load(Ordering::Acquire)
+    }
+
+    /// Notes that the state is there.
+    pub(super) fn has_state(&self) {
+        self.lacks_state.store(false, Ordering::Release);
+    }
+
+    /// Runs an execution on the tip, which does not move meanwhile. Refuses if there is no state: the result would be wrong.
+    pub(super) fn on_tip(
+        &self,
+        execute: impl FnOnce(&Head, &dyn FlatState) -> Result<ExecutedBlock, ExecutionError>,
+    ) -> Result<ExecutedBlock, ExecutionError> {
+        if self.lacks_state() {
+            return Err(StateError(StateUnavailable::Missing.to_string()).into());
+        }
+        let _tip_stays = self.tip_lock.read();
+        let tip = self.tip().head;
+        execute(&tip, &self.state_at(tip.header.number))
+    }
+
+    pub(super) fn checkpoints(&self) -> Checkpoints<'_> {
+        Checkpoints { inner: self }
+    }
+
     pub(super) fn tip(&self) -> Tip {
-        self.tip
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.tip.read().clone()
     }
 
     pub(super) fn state_at(&self, height: u64) -> StateAt {
@@ -93,10 +173,7 @@ impl Inner {
         executed: ExecutedBlock,
         proof: BlockProof,
     ) -> Result<(), StorageError> {
-        let _tip_moves = self
-            .tip_lock
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _tip_moves = self.tip_lock.write();
         let tip = self.tip().head;
         let header = &executed.block.header;
         if header.parent_hash != tip.hash || header.number != tip.header.number + 1 {
@@ -165,7 +242,7 @@ impl Inner {
         let applied = (hash, &block, &receipts[..], begins_epoch);
         self.layers.apply(applied, diff, reverse);
         let next = tip.above(&self.spec, &block, hash, &proof);
-        lock(&self.cache).insert(Arc::new(StoredBlock {
+        self.cache.lock().insert(Arc::new(StoredBlock {
             block,
             hash,
             receipts,
@@ -177,7 +254,7 @@ impl Inner {
     }
 
     pub(super) fn set_tip(&self, tip: Tip) {
-        *self.tip.write().unwrap_or_else(PoisonError::into_inner) = tip;
+        *self.tip.write() = tip;
     }
 
     pub(super) fn publish(&self) -> Result<(), StorageError> {
@@ -191,8 +268,28 @@ impl Inner {
             newer
         });
         self.discard_replaced_state()?;
-        self.follow_format()?;
-        self.checkpoint_if_due()
+        follow_format(self)?;
+        self.checkpoints().start_if_due()
+    }
+
+    pub(super) fn close(&self) -> Result<(), StorageError> {
+        self.publish()?;
+        self.checkpoints().write_now()
+    }
+
+    /// Adds to the store between two checkpoints; readers see the result when this returns.
+    pub(super) fn write_store(
+        &self,
+        write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
+    ) -> Result<(), StorageError> {
+        let store = self.layers.store();
+        // The store has one writer at a time.
+        self.checkpointer.lock().hurry();
+        at_low_priority(|| write(&store))??;
+        // A checkpoint under way takes its view afterwards, or has taken its place.
+        let _order = self.layers.order_views();
+        self.layers.refresh(store.base()?.1);
+        Ok(())
     }
 
     /// Deletes a store that was set aside, once its successor has reached every block of the log.
@@ -237,14 +334,28 @@ impl Inner {
         };
         let proof = record.proof().map_err(|why| damaged(&record, why))?;
         Ok(Some(RawBlock {
-            records: lock(&self.records).at(Height(height.0 - 1), MAX_RECORDS_AHEAD_BYTES)?,
+            records: self
+                .records
+                .lock()
+                .at(Height(height.0 - 1), MAX_RECORDS_AHEAD_BYTES)?,
             block: Bytes::copy_from_slice(record.block()),
             proof,
         }))
     }
 
+    /// Returns a block as it is served with its state: with the records above it, if there are any.
+    pub(super) fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
+        let mut block = self.raw_block(height)?;
+        let above = self.records.lock().at(height, MAX_RECORDS_AHEAD_BYTES)?;
+        if let Some(block) = block.as_mut().filter(|_| !above.is_empty()) {
+            // The others come with the blocks that begin epochs.
+            block.records = above;
+        }
+        Ok(block)
+    }
+
     pub(super) fn note_damage_found(&self) {
-        *lock(&self.damage_found) = Some(Instant::now());
+        *self.damage_found.lock() = Some(Instant::now());
     }
 
     /// Notes the height of a damaged block that somebody came upon.
