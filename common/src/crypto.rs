@@ -1,9 +1,8 @@
 //! Ed25519 identity: a node's validator key and its libp2p peer id are one key.
 
-use std::sync::{Mutex, PoisonError};
-
 use borsh::BorshSerialize;
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use crate::ids::{ParseIdError, hex_bytes};
@@ -63,7 +62,7 @@ impl Valid {
     }
 
     fn is_remembered(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> bool {
-        let valid = VALID.lock().unwrap_or_else(PoisonError::into_inner);
+        let valid = VALID.lock();
         valid[Self::place(signature)].as_ref().is_some_and(|valid| {
             valid.signature == *signature && valid.key == *key && *valid.message == *message
         })
@@ -78,7 +77,7 @@ impl Valid {
             signature: *signature,
             message: message.into(),
         };
-        let mut valid = VALID.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut valid = VALID.lock();
         valid[Self::place(signature)] = Some(new);
     }
 }
@@ -268,7 +267,7 @@ mod tests {
         let signature = one.sign(b"message");
         // Remembered since it was made, then verified, then remembered again.
         assert!(one.public().verify(b"message", &signature));
-        *VALID.lock().unwrap() = [const { None }; VALID_SIGNATURES];
+        *VALID.lock() = [const { None }; VALID_SIGNATURES];
         assert!(one.public().verify(b"message", &signature));
         assert!(one.public().verify(b"message", &signature));
         assert!(!one.public().verify(b"massage", &signature));

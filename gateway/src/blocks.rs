@@ -4,11 +4,7 @@
 //! [`axolotl_common::head_mark`]), so that one request at a time takes the place of a subscription at a node, and moves to
 //! another node when the first is silent or behind.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use alloy_primitives::{Bloom, U64};
 use axolotl_common::head_mark::HeadMark;
@@ -19,6 +15,7 @@ use axolotl_jsonrpc::{
     params::BlockParam,
     source::EventError,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
     sync::{OnceCell, watch},
@@ -62,10 +59,6 @@ pub(crate) struct BlockReader {
     is_following: Mutex<bool>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl BlockReader {
     pub(crate) fn new(relay: Relay, memory: Arc<AnswerBudget>) -> Arc<Self> {
         Arc::new(Self {
@@ -78,7 +71,7 @@ impl BlockReader {
 
     /// Returns the head as it grows, and sees to it that it does.
     pub(crate) fn follow_head(self: &Arc<Self>) -> watch::Receiver<HeadMark> {
-        let mut is_following = lock(&self.is_following);
+        let mut is_following = self.is_following.lock();
         let heads = self.relay.nodes.follow_shown();
         if !std::mem::replace(&mut *is_following, true) {
             let reader = Arc::clone(self);
@@ -117,7 +110,7 @@ impl BlockReader {
 
     /// Whether the task that asks for heads has to go on. If not, the next client that waits starts another one.
     fn is_head_wanted(&self) -> bool {
-        let mut is_following = lock(&self.is_following);
+        let mut is_following = self.is_following.lock();
         *is_following = self.relay.nodes.has_followers();
         *is_following
     }
@@ -125,7 +118,7 @@ impl BlockReader {
     /// Returns the header of a block, which is requested once for all subscriptions.
     pub(crate) async fn header(&self, height: u64) -> Result<Arc<Header>, EventError> {
         let cell = {
-            let mut headers = lock(&self.headers);
+            let mut headers = self.headers.lock();
             let head = self.relay.nodes.shown();
             if !head.extends(&std::mem::replace(&mut headers.head, head)) {
                 headers.by_height.clear();

@@ -3,7 +3,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::OnceLock,
     time::{Duration, Instant},
 };
 
@@ -14,6 +14,7 @@ use alloy_rpc_types_eth::TransactionRequest;
 use alloy_signer::SignerSync;
 use alloy_signer_local::{MnemonicBuilder, PrivateKeySigner};
 use axolotl_common::genesis::DEV_ACCOUNTS;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{
@@ -74,7 +75,7 @@ impl Accounts {
 
     /// Counts a call of the faucet; `false` when there were too many.
     fn may_give(&self, now: Instant) -> bool {
-        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut given = self.given.lock();
         given.retain(|at| now.saturating_duration_since(*at) < FAUCET_TIME);
         let may = given.len() < FAUCET_CALLS;
         if may {

@@ -1,13 +1,10 @@
 //! Metrics of the gateway.
 
-use std::{
-    ops::Deref,
-    sync::{Mutex, PoisonError, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{ops::Deref, sync::atomic::AtomicU64, time::Duration};
 
 use axolotl_metrics::{CALL_BUCKETS, Catalog, Declaration, declarations};
 use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::encode,
     metrics::{counter::Counter, gauge::Gauge, histogram::Histogram},
@@ -147,13 +144,13 @@ impl Series {
 impl Metrics {
     /// Adds the end of the gateway's certificate.
     pub(crate) fn add_expiry(&self, expiry: &Expiry) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         expiry.declare(&mut Catalog::new(&mut registry));
     }
 
     /// Adds the metrics of the clients' tokens.
     pub(crate) fn add_tokens(&self, tokens: &TokenMetrics) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         tokens.declare(&mut Catalog::new(&mut registry));
     }
 
@@ -162,7 +159,7 @@ impl Metrics {
         self.nodes.set(nodes.count() as u64);
         let resident = proc_fs::resident_bytes(std::process::id());
         self.resident.set(resident.unwrap_or(0));
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.registry.lock();
         let mut text = String::new();
         encode(&mut text, &registry).expect("writing to a String does not fail");
         text

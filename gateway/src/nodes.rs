@@ -3,7 +3,7 @@
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -13,6 +13,7 @@ use alloy_primitives::Address;
 use axolotl_common::{Height, Origin, head_mark::HeadMark, registry_api::HistoryFloor};
 use axolotl_jsonrpc::subscriptions::MAX_LAG;
 use axolotl_service::basic_auth::redacted;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
@@ -118,7 +119,7 @@ impl Node {
     }
 
     pub(crate) fn head(&self) -> MutexGuard<'_, HeadMark> {
-        self.head.lock().unwrap_or_else(PoisonError::into_inner)
+        self.head.lock()
     }
 
     /// Records a head that the node has shown.
@@ -145,9 +146,7 @@ impl Node {
 
     /// Returns when the node last answered a call.
     pub(crate) fn answered_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.answered_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.answered_at.lock()
     }
 
     /// Counts a call until the guard is dropped.
@@ -202,7 +201,7 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// Returns all nodes.
     pub(crate) fn all(&self) -> Arc<[Arc<Node>]> {
-        Arc::clone(&self.list.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.list.read())
     }
 
     /// Takes over a list of places: nodes that are in it already stay as they are. Returns those that are gone.
@@ -215,13 +214,13 @@ impl Nodes {
         let list: Arc<[Arc<Node>]> = places.take(MAX_NODES).map(of).collect();
         let is_gone = |node: &&Arc<Node>| !list.iter().any(|other| Arc::ptr_eq(node, other));
         let gone = known.iter().filter(is_gone).cloned().collect();
-        *self.list.write().unwrap_or_else(PoisonError::into_inner) = list;
+        *self.list.write() = list;
         gone
     }
 
     /// Records the lowest block that the chain is meant to keep.
     pub(crate) fn set_floor(&self, floor: Option<HistoryFloor>) {
-        *self.floor.write().unwrap_or_else(PoisonError::into_inner) = floor;
+        *self.floor.write() = floor;
     }
 
     /// Whether a node lacks old blocks that the chain is meant to keep, so that a hash which it
@@ -231,7 +230,7 @@ impl Nodes {
             return false;
         }
 
-        let floor = *self.floor.read().unwrap_or_else(PoisonError::into_inner);
+        let floor = *self.floor.read();
         let head = Height(node.head().height());
         floor.is_some_and(|floor| node.oldest() > floor.at(head))
     }
@@ -250,11 +249,6 @@ impl Nodes {
         *self.shown.borrow()
     }
 
-    fn witnessed(&self) -> MutexGuard<'_, Witnessed> {
-        let witnessed = self.witnessed.lock();
-        witnessed.unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether clients may remember a head that one node reports: all other nodes have to reach it before they answer them.
     /// One far ahead of the others is not credible, nor is an epoch that no second node has reported.
     pub(crate) fn is_credible(&self, head: &HeadMark) -> bool {
@@ -262,7 +256,7 @@ impl Nodes {
             head.epoch() <= common.epoch()
                 && head.height() <= common.height().saturating_add(MAX_LAG)
         };
-        let reviewed = self.witnessed().head;
+        let reviewed = self.witnessed.lock().head;
         // A second node may have reported it since the last review.
         reviewed.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
     }
@@ -295,7 +289,7 @@ impl Nodes {
         for node in all.iter().filter(|node| common.reaches(&node.head())) {
             node.is_doubted.store(false, Ordering::Relaxed);
         }
-        let mut witnessed = self.witnessed();
+        let mut witnessed = self.witnessed.lock();
         witnessed.head = is_majority.then_some(common);
         match witnessed.awaited {
             Some(awaited) if !common.reaches(&awaited.head) => {

@@ -3,15 +3,12 @@
 //! A request costs gateway and node more than a call in it. A send to an idle node leaves at once, and sends that
 //! arrive meanwhile share the next request. The calls of one send stay together and in order.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::merged::{MAX_CALL_BYTES, MAX_READS};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout},
@@ -91,10 +88,6 @@ impl Outbox {
         })
     }
 
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<Gathered>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sends at most [`MAX_CALLS`] calls, with `request` or within the request of an earlier send.
     pub(crate) async fn send<F>(
         self: &Arc<Self>,
@@ -106,13 +99,13 @@ impl Outbox {
         F: Future<Output = Outcomes> + Send + 'static,
     {
         // Reads come here only under load, when others are about to follow.
-        let is_first = self.kind == OutboxKind::Transactions && self.waiting().is_empty();
+        let is_first = self.kind == OutboxKind::Transactions && self.waiting.lock().is_empty();
         if is_first && let Ok(_turn) = self.turn.try_lock() {
             return request(calls, seen).await;
         }
         let (count, (answer, outcomes)) = (calls.len(), oneshot::channel());
         {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             let has_room = |last: &Gathered| last.calls.len() + count <= self.kind.max_calls();
             if !waiting.back().is_some_and(has_room) {
                 waiting.push_back(Gathered::default());
@@ -139,7 +132,7 @@ impl Outbox {
         }
         // A slow request, or a connection that hangs, must not hold up the others.
         let turn = timeout(self.kind.turn_timeout(), self.turn.lock()).await;
-        let oldest = self.waiting().pop_front();
+        let oldest = self.waiting.lock().pop_front();
         let Gathered { calls, seen, sends } = oldest.expect("each task has a request");
         let (next, is_shared) = (Instant::now() + GATHER_INTERVAL, sends.len() > 1);
         let mut outcomes = request(calls, seen).await.into_iter();

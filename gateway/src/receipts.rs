@@ -1,7 +1,7 @@
 //! Waits for the receipts of transactions that were just sent here.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -12,6 +12,7 @@ use axolotl_jsonrpc::{
     params::{Count, Data},
 };
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::time::{sleep, timeout_at};
 
@@ -52,8 +53,7 @@ impl Receipts {
     }
 
     fn nonce_reads(&self) -> Option<MutexGuard<'_, NonceReads>> {
-        let reads = self.nonce_reads.as_ref()?.lock();
-        Some(reads.unwrap_or_else(PoisonError::into_inner))
+        Some(self.nonce_reads.as_ref()?.lock())
     }
 
     /// Records which nonces a client with a cache reads. Its send restarts the delay: ethers reads the block number beside

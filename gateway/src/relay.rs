@@ -5,7 +5,7 @@ mod resubmit;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,6 +21,7 @@ use axolotl_jsonrpc::{
 use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -133,7 +134,7 @@ impl Relay {
     }
 
     pub(crate) fn sent(&self) -> MutexGuard<'_, SentTable> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sent.lock()
     }
 
     /// Waits until other nodes have what a failed one accepted.

@@ -13,11 +13,7 @@ mod receipts;
 mod registry;
 mod websocket;
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256, Bloom, Bytes as Data, Signature, b256};
 use axolotl_common::{
@@ -38,6 +34,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -140,7 +137,7 @@ impl Node {
     }
 
     fn chain(&self) -> MutexGuard<'_, Chain> {
-        self.chain.lock().unwrap()
+        self.chain.lock()
     }
 
     async fn fail(self) {
@@ -162,17 +159,17 @@ async fn answer_body(
     headers: HeaderMap,
     Json(body): Json<Value>,
 ) -> Response {
-    if body["method"] == "axolotl_status" && chain.lock().unwrap().ignored_probes.is_some() {
-        *chain.lock().unwrap().ignored_probes.as_mut().unwrap() += 1;
+    if body["method"] == "axolotl_status" && chain.lock().ignored_probes.is_some() {
+        *chain.lock().ignored_probes.as_mut().unwrap() += 1;
         return std::future::pending().await;
     }
     let Value::Array(calls) = body else {
-        let merges = chain.lock().unwrap().merges;
+        let merges = chain.lock().merges;
         let lanes = merges.then_some([(MERGED_HEADER, "1")]);
         return (lanes, answer(&chain, &headers, &body)).into_response();
     };
-    chain.lock().unwrap().batches.push(calls.len());
-    if chain.lock().unwrap().refuses_batches {
+    chain.lock().batches.push(calls.len());
+    if chain.lock().refuses_batches {
         let error = json!({ "code": -32600, "message": "batch too large" });
         return Json(json!({ "jsonrpc": "2.0", "id": null, "error": error })).into_response();
     }
@@ -193,7 +190,7 @@ async fn answer_body(
 }
 
 fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
-    let mut chain = chain.lock().unwrap();
+    let mut chain = chain.lock();
     let shown = headers.get("authorization");
     chain.token = shown.and_then(|shown| Some(shown.to_str().ok()?.to_owned()));
     let mark = HeadMark::new(

@@ -3,11 +3,13 @@
 use std::{
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Instant,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::shedder::{ClientAddress, Outcome, Shedder};
 
@@ -21,7 +23,7 @@ impl SharedShedder {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shedder> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn enter(&self, client: ClientAddress, tip: u128) -> Ticket {

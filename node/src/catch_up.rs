@@ -1,13 +1,11 @@
 //! What a node that is behind does, and how long it will take.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Instant,
-};
+use std::time::Instant;
 
 use axolotl_common::{Height, Origin, registry_api::CatchUp};
 use axolotl_engine::sync::SyncStatus;
 use axolotl_ledger::snapshot::Progress;
+use parking_lot::Mutex;
 
 /// Least progress from which the time left is estimated, of 1.
 const LEAST_SHARE: f64 = 0.01;
@@ -69,13 +67,13 @@ impl Pace {
                 left_s: self.left_s(now, Step::History, missing as f64),
             });
         }
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
         None
     }
 
     /// Estimates the time left, seconds, from how much was left when the step began.
     fn left_s(&self, now: Instant, step: Step, left: f64) -> Option<u64> {
-        let mut begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut begun = self.0.lock();
         let known = begun.filter(|begun| begun.step == step && begun.left >= left);
         let Some(known) = known else {
             *begun = Some(Begun {

@@ -19,12 +19,13 @@ mod timeline;
 mod watch;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use axolotl_chain::TrustedBlock;
 use axolotl_storage::DataDir;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -79,16 +80,12 @@ impl Follower {
         }))
     }
 
-    fn roster(&self) -> MutexGuard<'_, Roster> {
-        self.roster.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Returns how many upstreams answer properly.
     pub(crate) fn usable(&self) -> usize {
-        self.roster().usable().count()
+        self.roster.lock().usable().count()
     }
 }

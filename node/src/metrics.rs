@@ -5,7 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -22,6 +22,7 @@ use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
 use axolotl_rpc::RpcMetrics;
 use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
 use axolotl_txpool::PoolCounters;
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::encode,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -302,7 +303,7 @@ impl Metrics {
 
     /// Returns the text form with current values.
     pub fn text(&self, sample: Option<&Sample>) -> String {
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.registry.lock();
         if let Some(sample) = sample {
             self.gauges.set(sample);
         }

@@ -3,7 +3,6 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -11,6 +10,7 @@ use axolotl_common::registry_api::Resources;
 use axolotl_engine::engine::FinalityTimes;
 use axolotl_rpc::ReadTimes;
 use axolotl_service::proc_fs;
+use parking_lot::Mutex;
 
 use crate::metrics::data_bytes;
 
@@ -52,16 +52,13 @@ impl ResourceMeter {
 
     /// Makes the next reading a fresh one.
     pub(crate) fn expire(&self) {
-        self.last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .found = None;
+        self.last.lock().found = None;
     }
 
     /// Returns the resources; `None` where the system does not show them. A node on a full disk may not live for a second,
     /// so the first reading does not wait.
     pub(crate) fn read(&self) -> Option<Resources> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let now = Instant::now();
         let time = now.saturating_duration_since(last.at);
         if time < PAUSE && last.found.is_some() {

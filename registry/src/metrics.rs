@@ -5,7 +5,7 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, OnceLock, PoisonError, atomic::AtomicU64},
+    sync::{OnceLock, atomic::AtomicU64},
     time::{Duration, SystemTime},
 };
 
@@ -19,6 +19,7 @@ use axolotl_registry_core::features::{
     health::conditions::{QuorumMargin, planned_absences},
 };
 use axolotl_service::tls::Expiry;
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
@@ -530,13 +531,13 @@ impl Metrics {
 
     /// Adds the end of the certificate of the listener for other machines.
     pub fn add_expiry(&self, expiry: &Expiry) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         expiry.declare(&mut Catalog::new(&mut registry));
     }
 
     /// Adds the metrics of a replica.
     pub fn add_replica(&self, replica: &ReplicaMetrics) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         replica.declare(&mut Catalog::new(&mut registry));
     }
 
@@ -607,7 +608,7 @@ impl Metrics {
 
     /// Returns the metrics in Prometheus' text format; `status` and `backups` provide what is not counted.
     pub fn text(&self, status: &StatusResponse, backups: &[StoredBackup]) -> String {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         let now = SystemTime::now();
         self.series.set(status, now);
         self.series.set_backup_ages(backups, now);

@@ -26,7 +26,7 @@ mod tests;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -46,6 +46,7 @@ use axolotl_registry_core::{
     plan::{Action, Plan},
 };
 use axolotl_service::rpc_access::TokenFile;
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -233,15 +234,13 @@ impl Registry {
 
     /// Whether a node with this key is, or was, on record.
     pub fn knows(&self, key: &PublicKey) -> bool {
-        let known = &self.0.outside.known;
-        let known = known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.outside.known.read();
         known.contains_key(key)
     }
 
     /// Whether a node with this key has a seat, or may get one.
     pub fn trusts(&self, key: &PublicKey) -> bool {
-        let known = &self.0.outside.known;
-        let known = known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.outside.known.read();
         known.get(key) == Some(&true)
     }
 
@@ -299,7 +298,7 @@ impl Registry {
         action: impl FnOnce(&mut Owned, &Outside) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let outside = &self.0.outside;
-        let mut owned = self.0.owned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owned = self.0.owned.lock();
         if outside.fatal.get().is_some() {
             return Err(ServiceError::Ending);
         }

@@ -1,8 +1,9 @@
 //! A collector of traces, which keeps what nodes send.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::posts;
@@ -49,13 +50,9 @@ impl Collector {
         &self.url
     }
 
-    fn spans(&self) -> MutexGuard<'_, Vec<Received>> {
-        self.spans.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The spans of a trace so far.
     pub fn trace(&self, id: &str) -> Vec<Received> {
-        let spans = self.spans();
+        let spans = self.spans.lock();
         let of_trace = spans.iter().filter(|span| span.trace == id);
         of_trace.cloned().collect()
     }
@@ -75,7 +72,7 @@ impl Collector {
                 parent: span["parentSpanId"].as_str().map(str::to_owned),
                 id: text(&span["spanId"])?,
             };
-            self.spans().push(received);
+            self.spans.lock().push(received);
         }
         Ok(())
     }

@@ -4,13 +4,13 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{MembershipResponse, StatusResponse};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -198,7 +198,7 @@ impl KubernetesCluster {
     /// # Errors
     /// After the deadline.
     pub async fn delete_namespace(&self, deadline: Duration) -> anyhow::Result<()> {
-        *self.registry.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.registry.lock() = None;
         let delete = [
             "delete",
             "namespace",
@@ -359,8 +359,7 @@ impl KubernetesCluster {
 
     /// `GET` of the registry, wherever it runs now.
     async fn get<T: serde::de::DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        let lock = || self.registry.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = lock().clone();
+        let known = self.registry.lock().clone();
         let addresses = match known {
             Some(address) => vec![address],
             None => {
@@ -369,12 +368,12 @@ impl KubernetesCluster {
             }
         };
         // One that does not answer may have moved, or be a replica on a machine that is off.
-        *lock() = None;
+        *self.registry.lock() = None;
         let mut answer = Err(anyhow::anyhow!("the registry has no pod with an address"));
         for address in addresses {
             answer = calls::get(&self.http, &format!("http://{address}:9090{path}")).await;
             if answer.is_ok() {
-                *lock() = Some(address);
+                *self.registry.lock() = Some(address);
                 break;
             }
         }

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -32,6 +32,7 @@ use axolotl_ledger::{
     TxSource, Unlimited, block::successor_of, build_block,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvents, PeerStatus};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::{load::FEES, wait};
@@ -217,7 +218,7 @@ impl Liar {
                 && let Some(lie) = lies.next()
             {
                 self.tell(lie, next, &parent)?;
-                let mut lies = self.lies.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut lies = self.lies.lock();
                 *lies.entry(lie).or_default() += 1;
             }
         }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -15,6 +15,7 @@ use axolotl_client::{
     accounts::{Account, DEV_SECRETS, Fees, Signed},
     json_rpc::{JsonRpc, RpcError},
 };
+use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::wait;
@@ -57,12 +58,12 @@ struct Trouble {
 
 impl Trouble {
     fn note(&self, node: &JsonRpc, attempt: String) {
-        let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.attempts.lock();
         attempts.insert(node.url().to_owned(), attempt);
     }
 
     fn describe(&self) -> String {
-        let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let attempts = self.attempts.lock();
         format!("last failed attempts: {attempts:?}")
     }
 }
@@ -165,10 +166,7 @@ impl Load {
         while let Some(ended) = self.senders.join_next().await {
             ended??;
         }
-        let mut all = self
-            .acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.acknowledged.lock();
         Ok(std::mem::take(&mut all))
     }
 }
@@ -196,10 +194,7 @@ impl Sender {
             let acknowledged = outcome.inspect_err(|error| {
                 self.trouble.fatal.get_or_init(|| format!("{error:#}"));
             })?;
-            let mut all = self
-                .acknowledged
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.acknowledged.lock();
             all.push(acknowledged);
             self.count.fetch_add(1, Ordering::Relaxed);
             nonce += 1;

@@ -1,16 +1,10 @@
 //! Debian's Prometheus and Alertmanager beside a cluster, with the files of `docker/monitoring`. Only addresses are changed,
 //! and times, which are made short.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::Path,
-    process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, fs, path::Path, process::Stdio, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use reqwest::{Client, Url};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -116,7 +110,7 @@ fn take(delivered: &Mutex<Delivered>, post: &Value) -> anyhow::Result<()> {
     for alert in alerts {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let found = (text(&alert["status"]), text(&alert["labels"]["alertname"]));
-        let mut delivered = delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut delivered = delivered.lock();
         delivered.insert(found);
     }
     Ok(())
@@ -298,8 +292,7 @@ impl Monitoring {
     /// With what was delivered.
     pub async fn delivered(&self, name: &str) -> anyhow::Result<()> {
         wait::until(&format!("{name} and its end"), SEEN, async || {
-            let delivered = self.delivered.lock();
-            let delivered = delivered.unwrap_or_else(PoisonError::into_inner).clone();
+            let delivered = self.delivered.lock().clone();
             for state in ["firing", "resolved"] {
                 let wanted = (state.to_owned(), name.to_owned());
                 ensure!(delivered.contains(&wanted), "delivered: {delivered:?}");

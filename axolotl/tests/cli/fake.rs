@@ -3,12 +3,7 @@
 //! Transactions are real: decoded, their senders recovered, nonces, funds and chain id judged as a
 //! pool does. A transaction is in a block at once, its receipt shows after a few questions.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::SystemTime};
 
 use alloy_consensus::{Header, Transaction as _, TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
@@ -24,6 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -148,17 +144,17 @@ impl Fake {
     }
 
     pub(crate) fn set(&self, change: impl FnOnce(&mut Faults)) {
-        change(&mut self.world.lock().unwrap().faults);
+        change(&mut self.world.lock().faults);
     }
 
     /// Balance of an account, wei.
     pub(crate) fn balance(&self, address: Address) -> U256 {
-        self.world.lock().unwrap().balance(address)
+        self.world.lock().balance(address)
     }
 
     /// Transactions that were taken.
     pub(crate) fn taken(&self) -> Vec<TxEnvelope> {
-        let world = self.world.lock().unwrap();
+        let world = self.world.lock();
         world
             .transactions
             .values()
@@ -173,14 +169,14 @@ pub(crate) fn key(number: u8) -> PublicKey {
 }
 
 async fn livez(State(world): State<Shared>) -> Response {
-    match world.lock().unwrap().faults.strange_http {
+    match world.lock().faults.strange_http {
         true => (StatusCode::NOT_FOUND, "nginx").into_response(),
         false => "ok\n".into_response(),
     }
 }
 
 async fn registry_status(State(world): State<Shared>) -> Response {
-    let world = world.lock().unwrap();
+    let world = world.lock();
     let now = SystemTime::now();
     // Some minutes and a half ago: the whole minutes do not change while a test runs.
     let seen = humantime::format_rfc3339_seconds(now - std::time::Duration::from_secs(630));
@@ -221,7 +217,7 @@ async fn json_rpc(
     headers: HeaderMap,
     Json(request): Json<Value>,
 ) -> Response {
-    let mut world = world.lock().unwrap();
+    let mut world = world.lock();
     if let Err(why) = world.faults.access.admit(&headers, SystemTime::now()) {
         let reason = json!({ "reason": why.code() });
         let error = json!({ "code": -32600, "message": why.to_string(), "data": reason });

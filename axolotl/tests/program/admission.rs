@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::{
     chain::{GENESIS_TIME, Solo, genesis_of, with_directory},
     harness::{Node, free_port, until},
-    stand_in::{Mind, Registry, lock, newcomer},
+    stand_in::{Mind, Registry, newcomer},
 };
 
 /// Connections that a stranger begins while it is shown to be kept out.
@@ -142,9 +142,9 @@ async fn reachable(node: &Node) -> anyhow::Result<Vec<PublicKey>> {
 
 /// The stand-in is asked where nodes are twice more: what it answered first has been dealt with.
 async fn asked_twice(registry: &Registry) -> anyhow::Result<()> {
-    let before = lock(&registry.mind).discoveries;
+    let before = registry.mind.lock().discoveries;
     until("two calls of /discover", async || {
-        let calls = lock(&registry.mind).discoveries;
+        let calls = registry.mind.lock().discoveries;
         ensure!(calls >= before + 2, "{calls} after {before}");
         Ok(())
     })
@@ -164,7 +164,7 @@ async fn only_a_list_that_the_authority_signed_lets_a_stranger_in() -> anyhow::R
     let node = registered.spawn()?;
     node.ready().await?;
     registry.hears(1).await?;
-    let address = lock(&registry.mind).addresses[0].clone();
+    let address = registry.mind.lock().addresses[0].clone();
     let me = solo.public_key();
     stranger.dials(me, address).await;
 
@@ -197,7 +197,7 @@ async fn only_a_list_that_the_authority_signed_lets_a_stranger_in() -> anyhow::R
     registry.change(|mind| mind.orders = vec![admitting.clone()]);
     stranger.gets_in(&node).await?;
     until("the order to be answered", async || {
-        let answers = lock(&registry.mind).answers.clone();
+        let answers = registry.mind.lock().answers.clone();
         ensure!(
             answers
                 .iter()

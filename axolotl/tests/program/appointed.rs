@@ -11,7 +11,7 @@ use axolotl_common::{
 use crate::{
     chain::Solo,
     harness::until,
-    stand_in::{Mind, Registry, lock},
+    stand_in::{Mind, Registry},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,7 +53,7 @@ async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::R
     let node = solo.start().env("REGISTRY_URL", registry.url()).spawn()?;
     node.ready().await?;
     let answered = until("the successor to be answered", async || {
-        let answers = lock(&registry.mind).answers.clone();
+        let answers = registry.mind.lock().answers.clone();
         let numbers: Vec<u64> = answers.iter().map(|answer| answer.number).collect();
         ensure!(numbers.contains(&2), "{answers:?}");
         Ok(numbers)
@@ -89,7 +89,9 @@ async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
     let registry = Registry::start(0, mind).await?;
     let node = solo.start().env("REGISTRY_URL", registry.url()).spawn()?;
     let answer = until("the directive to be answered", async || {
-        lock(&registry.mind)
+        registry
+            .mind
+            .lock()
             .answers
             .first()
             .cloned()

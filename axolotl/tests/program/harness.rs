@@ -5,13 +5,13 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
-    sync::{PoisonError, RwLock, RwLockReadGuard},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, anyhow, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::Problem;
+use parking_lot::{RwLock, RwLockReadGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -51,7 +51,7 @@ static LOCKS: RwLock<()> = RwLock::new(());
 
 /// Held while this process has a lock on a data directory, or writes an executable (`ETXTBSY`).
 pub(crate) fn locks_held() -> RwLockReadGuard<'static, ()> {
-    LOCKS.read().unwrap_or_else(PoisonError::into_inner)
+    LOCKS.read()
 }
 
 /// How a node is to be started.
@@ -158,7 +158,7 @@ impl Start {
         if let Some(uid) = self.uid {
             command.uid(uid);
         }
-        let nothing_locked = LOCKS.write().unwrap_or_else(PoisonError::into_inner);
+        let nothing_locked = LOCKS.write();
         let mut child = command
             .spawn()
             .with_context(|| format!("starting {}", self.program.display()))?;

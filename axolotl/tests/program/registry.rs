@@ -12,7 +12,7 @@ use axolotl_common::{
 use crate::{
     chain::Solo,
     harness::{Start, free_port},
-    stand_in::{Mind, Registry, lock, newcomer},
+    stand_in::{Mind, Registry, newcomer},
 };
 
 const HOUR_MS: i64 = 3_600_000;
@@ -63,7 +63,7 @@ async fn of_port_0_the_port_that_was_got_is_advertised() -> anyhow::Result<()> {
         .env("REGISTRY_URL", registry.url())
         .spawn()?;
     node.up().await?;
-    let addresses = lock(&registry.mind).addresses.clone();
+    let addresses = registry.mind.lock().addresses.clone();
     let port = addresses[0].rsplit('/').next().unwrap_or_default();
     ensure!(port.parse::<u16>()? > 0, "{addresses:?}");
     // Somebody listens there.

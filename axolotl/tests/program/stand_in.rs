@@ -1,7 +1,7 @@
 //! A stand-in for the registry, whose answers a test decides.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -25,6 +25,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinHandle};
 
@@ -73,10 +74,6 @@ pub(crate) struct Registry {
 
 type Shared = State<Arc<Mutex<Mind>>>;
 
-pub(crate) fn lock(mind: &Mutex<Mind>) -> MutexGuard<'_, Mind> {
-    mind.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Registry {
     /// Starts it on a port, or on one that the system chooses.
     pub(crate) async fn start(port: u16, mind: Mind) -> anyhow::Result<Self> {
@@ -103,13 +100,13 @@ impl Registry {
 
     /// Changes its mind.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Mind)) {
-        change(&mut lock(&self.mind));
+        change(&mut self.mind.lock());
     }
 
     /// Waits until it has heard this many heartbeats in all.
     pub(crate) async fn hears(&self, beats: usize) -> anyhow::Result<()> {
         until(&format!("{beats} heartbeats"), async || {
-            let heard = lock(&self.mind).beats;
+            let heard = self.mind.lock().beats;
             ensure!(heard >= beats, "{heard}");
             Ok(())
         })
@@ -163,7 +160,7 @@ fn caller(
 }
 
 async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
-    let mut mind = lock(&mind);
+    let mut mind = mind.lock();
     let signature = match caller(&mind, "POST", &uri, &headers, &body) {
         Ok(signature) => signature,
         Err(refusal) => return *refusal,
@@ -250,7 +247,7 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
 }
 
 async fn heartbeat(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
-    let mut mind = lock(&mind);
+    let mut mind = mind.lock();
     if let Err(refusal) = caller(&mind, "POST", &uri, &headers, &body) {
         return *refusal;
     }
@@ -279,7 +276,7 @@ async fn heartbeat(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Byte
 }
 
 async fn discover(State(mind): Shared) -> Response {
-    let mut mind = lock(&mind);
+    let mut mind = mind.lock();
     mind.discoveries += 1;
     let entry = |(key, address): &(PublicKey, String)| DiscoveredNode {
         id: NodeId::numbered(9),
@@ -301,7 +298,7 @@ async fn discover(State(mind): Shared) -> Response {
 }
 
 async fn control(State(mind): Shared, uri: Uri, headers: HeaderMap) -> Response {
-    let mind = lock(&mind);
+    let mind = mind.lock();
     if let Err(refusal) = caller(&mind, "GET", &uri, &headers, b"") {
         return *refusal;
     }
@@ -312,7 +309,7 @@ async fn control(State(mind): Shared, uri: Uri, headers: HeaderMap) -> Response 
 }
 
 async fn answers(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
-    let mut mind = lock(&mind);
+    let mut mind = mind.lock();
     if let Err(refusal) = caller(&mind, "POST", &uri, &headers, &body) {
         return *refusal;
     }

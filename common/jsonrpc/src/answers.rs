@@ -13,7 +13,7 @@ use std::{
     convert::Infallible,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -21,6 +21,7 @@ use std::{
 use axolotl_service::{http_server::Connections, telemetry::LogThrottle};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{deadline::CallDeadline, error::RpcError};
@@ -77,7 +78,7 @@ impl AnswerBudget {
             return Ok(permit);
         }
         let ended = self.connections.close_stalled(STALLED_MIN);
-        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.warnings.lock();
         warnings.log(|| {
             let max_bytes = self.max_bytes;
             tracing::warn!(

@@ -3,19 +3,16 @@
 //! Subscriptions to the same events have the same id, so a notification is the same bytes for each of them. The first
 //! connection that needs a block encodes it; the others wait and write the same memory.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use axolotl_common::head_mark::HeadMark;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{
     answers::{AnswerBudget, AnswerBuffer},
     error::ErrorKind,
-    lock,
     notification::Notifier,
     source::{EventError, EventSource},
     subscriptions::{Subscription, Topic},
@@ -90,7 +87,7 @@ impl Feed {
                 .cloned(),
             false => encode().await,
         };
-        let mut kept = lock(&self.0);
+        let mut kept = self.0.lock();
         match &frames {
             Ok(frames) if is_shared => kept.count(key, frames.iter().map(Bytes::len).sum()),
             // The cache may hold the memory that is missing.
@@ -103,7 +100,7 @@ impl Feed {
     }
 
     fn cell(&self, source: &impl EventSource, key: (u64, u128)) -> Arc<OnceCell<Frames>> {
-        let mut kept = lock(&self.0);
+        let mut kept = self.0.lock();
         let head = source.head();
         // After an accepted data loss, a new epoch has other blocks at the same heights.
         if !head.extends(&kept.head) {

@@ -4,17 +4,17 @@ mod table;
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use alloy_primitives::U128;
 use axolotl_common::crypto::random_bytes;
+use parking_lot::Mutex;
 
 use self::table::Table;
 use crate::{
     error::RpcError,
-    lock,
     log_query::LogQuery,
     methods::FilterCall,
     params::{Params, Price},
@@ -127,20 +127,22 @@ impl<P> Filters<P> {
             }
             FilterCall::Uninstall => {
                 let Price(id) = params.required(0)?;
-                source.encode(&lock(&self.0).remove(Instant::now(), id))
+                source.encode(&self.0.lock().remove(Instant::now(), id))
             }
         }
     }
 
     fn install(&self, client: Option<IpAddr>, filter: Filter<P>) -> u128 {
         let (id, bytes) = (u128::from_be_bytes(random_bytes()), filter.bytes());
-        lock(&self.0).install(Instant::now(), id, client, Arc::new(filter.into()), bytes);
+        self.0
+            .lock()
+            .install(Instant::now(), id, client, Arc::new(filter.into()), bytes);
         id
     }
 
     fn get(&self, params: &Params<'_>) -> Result<Installed<P>, RpcError> {
         let Price(id) = params.required(0)?;
-        lock(&self.0).get(Instant::now(), id).ok_or_else(not_found)
+        self.0.lock().get(Instant::now(), id).ok_or_else(not_found)
     }
 }
 

@@ -22,9 +22,3 @@ pub mod reasons;
 pub mod source;
 pub mod subscriptions;
 pub mod websocket;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

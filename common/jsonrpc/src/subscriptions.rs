@@ -6,19 +6,16 @@
 //! client, or a gateway on its behalf, that lost its node subscribes at another one `after` the last event that it has, and
 //! misses none and gets none twice.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use alloy_primitives::{U128, keccak256};
 use axolotl_common::crypto::random_bytes;
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::{
     answers::{AnswerBudget, Reserved},
     error::{ErrorKind, RpcError},
-    lock,
     log_query::LogQuery,
     params::{HashParam, Params, Price, Quantity},
     source::BlockSource,
@@ -94,12 +91,12 @@ impl Subscriber {
 
     /// Returns whether a subscription has not been ended.
     pub(crate) fn has(&self, id: u128) -> bool {
-        lock(&self.ids).contains(&id)
+        self.ids.lock().contains(&id)
     }
 
     /// Allocates an id. A connection's second subscription to a topic gets another one.
     fn add(&self, salt: &[u8], topic: &Topic) -> Result<u128, RpcError> {
-        let mut ids = lock(&self.ids);
+        let mut ids = self.ids.lock();
         if ids.len() >= MAX_SUBSCRIPTIONS {
             return Err(RpcError::limit(format!(
                 "limit exceeded: a connection can have {MAX_SUBSCRIPTIONS} subscriptions; end some, or open another connection"
@@ -117,7 +114,7 @@ impl Subscriber {
 
     /// Takes the subscriptions that the message opened.
     pub(crate) fn take_opened(&self) -> Vec<Subscription> {
-        std::mem::take(&mut lock(&self.opened))
+        std::mem::take(&mut self.opened.lock())
     }
 }
 
@@ -211,7 +208,7 @@ impl Subscriptions {
         let memory = self.memory.hold(size_of::<Subscription>() + bytes)?;
         let (next, after_log) = self.start(source, &topic, after).await?;
         let id = subscriber.add(&self.salt, &topic)?;
-        lock(&subscriber.opened).push(Subscription {
+        subscriber.opened.lock().push(Subscription {
             id,
             topic,
             next,
@@ -265,7 +262,7 @@ pub fn unsubscribe<S: BlockSource>(
     let subscriber = subscriber.ok_or_else(unsupported)?;
     params.at_most(1)?;
     let Price(id) = params.required(0)?;
-    if !lock(&subscriber.ids).remove(&id) {
+    if !subscriber.ids.lock().remove(&id) {
         return Err(RpcError::server("subscription not found".into()).into());
     }
     source.encode(&true)

@@ -6,10 +6,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Instant, SystemTime},
 };
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
 use super::Catalog;
@@ -124,10 +125,6 @@ pub struct Spans {
     dropped: Counter,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns the time of the wall clock at an earlier moment.
 fn on_wall(at: Instant) -> SystemTime {
     let now = SystemTime::now();
@@ -186,7 +183,7 @@ impl Spans {
         let Some(inner) = &self.inner else {
             return;
         };
-        let mut waiting = lock(&inner.waiting);
+        let mut waiting = inner.waiting.lock();
         if waiting.len() >= MAX_WAITING {
             self.dropped.inc();
         } else {
@@ -197,7 +194,7 @@ impl Spans {
     /// Notes that a transaction is in the pool now.
     pub fn pooled(&self, transaction: TxHash) {
         if let Some(inner) = self.of(&transaction) {
-            let mut arrived = lock(&inner.arrived);
+            let mut arrived = inner.arrived.lock();
             if arrived.len() >= MAX_ARRIVED {
                 // Any: those that no block includes must not fill it for ever.
                 arrived.pop_first();
@@ -223,7 +220,7 @@ impl Spans {
             if !inner.traces(&transaction) {
                 continue;
             }
-            let arrived = lock(&inner.arrived).remove(&transaction);
+            let arrived = inner.arrived.lock().remove(&transaction);
             if let Some(arrived) = arrived {
                 // It may have come after the block that includes it.
                 let end = included.max(arrived);
@@ -245,7 +242,7 @@ impl Spans {
         let Some(inner) = &self.inner else {
             return Vec::new();
         };
-        let mut waiting = lock(&inner.waiting);
+        let mut waiting = inner.waiting.lock();
         let count = most.min(waiting.len());
         waiting.drain(..count).collect()
     }

@@ -10,12 +10,13 @@ use std::{
     collections::HashMap,
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
     thread,
     time::Duration,
 };
 
 use hickory_resolver::{TokioResolver, config::LookupIpStrategy, net::NetError};
+use parking_lot::Mutex;
 use reqwest::{
     Url,
     dns::{Addrs, Name, Resolve, Resolving},
@@ -60,14 +61,11 @@ struct Entry {
     pending: Option<watch::Receiver<Option<Lookup>>>,
 }
 
-fn names() -> MutexGuard<'static, HashMap<String, Entry>> {
-    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns the lookup that a call to this URL is waiting for, to explain its timeout.
 pub fn unanswered(url: &str) -> Option<LookupError> {
     let name = Url::parse(url).ok()?.domain()?.to_owned();
-    let waits = names()
+    let waits = NAMES
+        .lock()
         .get(&name)
         .is_some_and(|entry| entry.pending.is_some() && entry.known.is_empty());
     waits.then_some(LookupError::Unanswered { name })
@@ -84,7 +82,8 @@ pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, LookupError> {
     };
     let pending = ask_system(name).map_err(|error| failed(error.into()))?;
     let known = || {
-        names()
+        NAMES
+            .lock()
             .get(name)
             .map(|entry| entry.known.clone())
             .filter(|known| !known.is_empty())
@@ -107,12 +106,12 @@ pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, LookupError> {
 }
 
 fn remember(name: &str, addresses: Vec<IpAddr>) {
-    names().entry(name.to_owned()).or_default().known = addresses;
+    NAMES.lock().entry(name.to_owned()).or_default().known = addresses;
 }
 
 /// Starts a lookup, or joins the one under way. It gets its own thread, since the disk must not wait behind it in Tokio's pool.
 fn ask_system(name: &str) -> io::Result<watch::Receiver<Option<Lookup>>> {
-    let mut all = names();
+    let mut all = NAMES.lock();
     if all.len() >= MAX_NAMES {
         all.retain(|_, entry| entry.pending.is_some());
     }
@@ -127,7 +126,7 @@ fn ask_system(name: &str) -> io::Result<watch::Receiver<Option<Lookup>>> {
         if let Ok(found) = &found {
             remember(&name, found.clone());
         }
-        names().entry(name).or_default().pending = None;
+        NAMES.lock().entry(name).or_default().pending = None;
         done.send_replace(Some(found));
     })?;
     Ok(entry.pending.insert(pending).clone())

@@ -11,9 +11,10 @@ use std::{
     fmt, io,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
+use parking_lot::Mutex;
 use reqwest::{ClientBuilder, Response, Url};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
@@ -169,7 +170,7 @@ impl Trust {
     pub fn reloaded_by(self, read: impl Fn() -> Option<Self> + Send + Sync + 'static) -> Self {
         let last = Mutex::new(self);
         Self::Reloaded(Arc::new(move || {
-            let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = last.lock();
             if let Some(current) = read() {
                 *last = current;
             }

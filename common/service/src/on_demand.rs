@@ -1,10 +1,8 @@
 //! A broadcast whose producer runs only while somebody subscribes.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{broadcast, watch},
     time::timeout,
@@ -33,7 +31,7 @@ impl<T: Clone> OnDemand<T> {
     /// Returns the items from now on, once the producer is ready. Calls `start` if none runs.
     pub async fn subscribe(&self, start: impl FnOnce()) -> broadcast::Receiver<T> {
         let items = self.items.subscribe();
-        if !std::mem::replace(&mut *self.running(), true) {
+        if !std::mem::replace(&mut *self.is_running.lock(), true) {
             start();
         }
         let mut is_ready = self.is_ready.subscribe();
@@ -43,7 +41,7 @@ impl<T: Clone> OnDemand<T> {
 
     /// Returns whether the producer has to go on. After `false` it must exit, because the next subscriber starts another.
     pub fn is_wanted(&self) -> bool {
-        let mut is_running = self.running();
+        let mut is_running = self.is_running.lock();
         *is_running = self.items.receiver_count() > 0;
         if !*is_running {
             self.set_ready(false);
@@ -59,11 +57,6 @@ impl<T: Clone> OnDemand<T> {
     /// Passes an item on; returns whether anybody subscribes.
     pub fn send(&self, item: T) -> bool {
         self.items.send(item).is_ok()
-    }
-
-    fn running(&self) -> MutexGuard<'_, bool> {
-        let is_running = self.is_running.lock();
-        is_running.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

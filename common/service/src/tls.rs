@@ -15,10 +15,11 @@ use std::{
     mem::discriminant,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, RwLock};
 use rustls::{
     AlertDescription, PeerIncompatible, ServerConfig,
     crypto::{CryptoProvider, ring},
@@ -140,7 +141,7 @@ struct Current(RwLock<Arc<CertifiedKey>>);
 
 impl ResolvesServerCert for Current {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let current = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.read();
         Some(Arc::clone(&current))
     }
 }
@@ -226,8 +227,7 @@ impl ServerTls {
     /// When it cannot be used; the previous one stays in use.
     pub fn reload(&self) -> Result<bool, CertificateFault> {
         let loaded = (self.0.load)()?;
-        let current = self.0.current.0.write();
-        let mut current = current.unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.current.0.write();
         let is_other = current.cert != loaded.cert;
         if is_other {
             self.0.expiry.follow(&loaded);
@@ -283,8 +283,7 @@ impl ServerTls {
 
     /// Logs that a client was refused which shows its user no more than the number of an alert.
     fn report_old(&self, client: Option<SocketAddr>, error: &io::Error) {
-        let refusals = self.0.refusals.lock();
-        let mut refusals = refusals.unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.0.refusals.lock();
         refusals.log(|| tracing::warn!(?client, "a connection was refused: {error}"));
     }
 }

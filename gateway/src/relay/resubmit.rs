@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -11,6 +10,7 @@ use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::reasons::FULL;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Relay, is_refused_for, is_send_left_to_others};
@@ -34,7 +34,7 @@ pub(super) struct Resubmissions(Mutex<HashMap<Address, usize>>);
 
 impl Resubmissions {
     fn counts(&self) -> MutexGuard<'_, HashMap<Address, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns whether the sender has acknowledged transactions that may be in no pool.

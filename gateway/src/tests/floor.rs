@@ -139,9 +139,9 @@ async fn the_registry_states_the_floor_to_a_gateway_that_never_saw_the_full_node
     node.chain().pool.push(PENDING);
     let list = status(json!({ "node1": listed("node1", &node, true) }));
     let list = Arc::new(Mutex::new(list));
-    let state = |floor: Value| list.lock().unwrap()["history_floor"] = floor;
+    let state = |floor: Value| list.lock()["history_floor"] = floor;
     let served = Arc::clone(&list);
-    let answer = async move || Json(served.lock().unwrap().clone());
+    let answer = async move || Json(served.lock().clone());
     let (registry, _, _) = serve(Router::new().route("/status", get(answer)));
 
     state(json!({ "oldest_block": 1 }));

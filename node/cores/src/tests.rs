@@ -1,7 +1,6 @@
-use std::{
-    sync::{Mutex, mpsc},
-    time::Duration,
-};
+use std::{sync::mpsc, time::Duration};
+
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -22,7 +21,7 @@ fn jobs_run_side_by_side() {
     let (sender, receiver) = mpsc::sync_channel(1);
     let receiver = Mutex::new(receiver);
     let deadline = Duration::from_secs(60);
-    let wait = || receiver.lock().unwrap().recv_timeout(deadline).is_ok();
+    let wait = || receiver.lock().recv_timeout(deadline).is_ok();
     let wake = || sender.send(()).is_ok();
     let cores = Cores::new(2);
     assert_eq!(cores.join(wait, wake), (true, true));

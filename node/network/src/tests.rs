@@ -1,15 +1,10 @@
 //! Real networks on 127.0.0.1.
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{ChainId, ChainRef, Epoch, Hash, Height, KeyPair, PublicKey};
+use parking_lot::Mutex;
 use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 
 use super::*;
@@ -54,7 +49,7 @@ impl Node {
         let shown = height.clone();
         let status: StatusSource = Arc::new(move |_| PeerStatus {
             chain,
-            height: Height(*shown.lock().unwrap()),
+            height: Height(*shown.lock()),
             oldest: Height(1),
             head: Hash([2; 32]),
             epoch: Epoch(0),

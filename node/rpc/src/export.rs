@@ -7,7 +7,7 @@ use std::{
     collections::BTreeSet,
     io::{self, ErrorKind},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         mpsc::{Receiver, RecvTimeoutError, sync_channel},
     },
     thread,
@@ -27,6 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::Rpc;
@@ -87,7 +88,7 @@ impl Exports {
 
     /// Uses up the ticket of this time; returns whether it was unused. Concurrent requests arrive in any order.
     pub(super) fn use_ticket(&self, issued_ms: u64) -> bool {
-        let mut used = self.used_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used_ms.lock();
         used.insert(issued_ms)
             && (used.len() <= REMEMBERED_TICKETS || used.pop_first() != Some(issued_ms))
     }

@@ -8,13 +8,14 @@ use std::{
     fs::File,
     io::{self, ErrorKind, Read, Seek, SeekFrom},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use axolotl_chain::{Head, RawBlock, Requester, ServedBlock, StorageError, serve_snapshot};
 use axolotl_common::{Epoch, Height, SignedRecord, membership::RecordKind};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED};
+use parking_lot::Mutex;
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep, timeout},
@@ -175,11 +176,7 @@ fn announce(
 fn timeline(rpc: &RpcCall) -> Result<Arc<[SignedRecord]>, StorageError> {
     let newest = rpc.chain().recovery().newest_record();
     let newest = newest.map_or(Epoch(0), |signed| signed.record.number);
-    let mut known = rpc
-        .followers
-        .timeline
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut known = rpc.followers.timeline.lock();
     if known.0 != newest {
         let mut records = rpc.chain().recovery().records_since(Height(0))?;
         records.retain(|signed| {

@@ -7,7 +7,7 @@ mod pending;
 use std::{
     collections::{HashSet, VecDeque},
     net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use alloy_primitives::{Address, B256, Bytes, U64, keccak256};
@@ -15,6 +15,7 @@ use alloy_rpc_types_eth::Transaction;
 use axolotl_jsonrpc::methods::{Routing, routing};
 use axolotl_ledger::Tx;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json, value::RawValue};
 use tokio::sync::broadcast::Receiver;
@@ -102,17 +103,13 @@ impl Forwarder {
         }
     }
 
-    fn sent(&self) -> MutexGuard<'_, Sent> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether an upstream recently accepted this transaction from here.
     pub(super) fn has_sent(&self, hash: &B256) -> bool {
-        self.sent().hashes.contains(hash)
+        self.sent.lock().hashes.contains(hash)
     }
 
     fn note_sent(&self, hash: B256) {
-        let mut sent = self.sent();
+        let mut sent = self.sent.lock();
         if sent.hashes.insert(hash) {
             sent.order.push_back(hash);
         }

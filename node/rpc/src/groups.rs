@@ -1,13 +1,9 @@
 //! Short jobs that blocking threads do in groups. Waking a thread, and being woken by it, costs a third of the admission of a
 //! transfer: a job that is alone starts at once, and jobs that arrive meanwhile share the next turn.
 
-use std::{
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Duration,
-};
+use std::{mem, sync::Arc, thread, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::places::{Client, Place, Places};
@@ -48,10 +44,6 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue<J, R>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the results of jobs, which are done in their order: as many together as there are free places.
     ///
     /// # Errors
@@ -79,7 +71,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
     ) -> oneshot::Receiver<Vec<R>> {
         let (caller, results) = oneshot::channel();
         let needs_thread = {
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             queue.jobs.extend(jobs.take(places.len()));
             queue.callers.push((caller, places));
             let is_spare = queue.spare_threads > 0;
@@ -96,7 +88,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
     /// Does jobs until none waits.
     fn drain(&self) {
         loop {
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             if queue.jobs.is_empty() {
                 queue.spare_threads += 1;
                 return;
@@ -163,7 +155,7 @@ mod tests {
         has_started.await.unwrap();
         (1..3 * MAX_JOBS).for_each(|number| call(number, None));
         let queued = async {
-            while groups.lock().jobs.len() < MAX_JOBS - 1 {
+            while groups.queue.lock().jobs.len() < MAX_JOBS - 1 {
                 tokio::task::yield_now().await;
             }
         };

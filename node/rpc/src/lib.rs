@@ -53,12 +53,7 @@ mod trace_memory;
 mod websocket;
 mod yielding;
 
-use std::{
-    num::NonZero,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{num::NonZero, path::PathBuf, sync::Arc, time::Duration};
 
 use axolotl_chain::Chain;
 use axolotl_common::SignedRecord;
@@ -73,6 +68,7 @@ use axolotl_service::{
     rpc_access::RpcAccess,
 };
 use axolotl_txpool::TxPool;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 

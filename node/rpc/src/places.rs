@@ -5,9 +5,10 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::IpAddr,
     ops::Bound::{Excluded, Unbounded},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// The address of a client; `None` where the caller is no client.
@@ -52,14 +53,10 @@ impl Places {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for a place.
     pub(super) async fn take(self: &Arc<Self>, client: Client) -> Place {
         let given = {
-            let mut waiting = self.lock();
+            let mut waiting = self.0.lock();
             if waiting.free > 0 {
                 waiting.free -= 1;
                 waiting.last = client;
@@ -76,7 +73,7 @@ impl Places {
 
     /// Takes at most so many places that are free. There are none while a call waits.
     pub(super) fn take_free(self: &Arc<Self>, most: usize) -> Vec<Place> {
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         let count = waiting.free.min(most);
         waiting.free -= count;
         (0..count).map(|_| Place(Some(Arc::clone(self)))).collect()
@@ -86,7 +83,7 @@ impl Places {
     fn pass_on(self: Arc<Self>) {
         loop {
             let next = {
-                let mut waiting = self.lock();
+                let mut waiting = self.0.lock();
                 let next = waiting.next();
                 waiting.free += usize::from(next.is_none());
                 next

@@ -18,7 +18,7 @@ mod websocket;
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Instant,
@@ -40,6 +40,7 @@ use axolotl_common::{
 use axolotl_ledger::{BlockAttributes, ChainSpec, Role, Tx, Unlimited, state::account_key};
 use axolotl_service::rpc_access::RpcAccess;
 use axolotl_txpool::{SenderState, TxPool, TxPoolLimits};
+use parking_lot::Mutex;
 use serde_json::{Value, json, value::RawValue};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -162,7 +163,7 @@ impl Fixture {
 
     /// The account's next nonce, counted here.
     pub(super) fn next_nonce(&self) -> u64 {
-        let mut nonce = self.nonce.lock().unwrap();
+        let mut nonce = self.nonce.lock();
         *nonce += 1;
         *nonce - 1
     }
@@ -225,7 +226,7 @@ impl Fixture {
         let certificate = self.certify(Height(block.block.header.number), block.hash);
         let txs = block.block.transactions.clone();
         chain.append(block, certificate).unwrap();
-        self.appended.lock().unwrap().extend(txs);
+        self.appended.lock().extend(txs);
     }
 
     /// Publishes the appended blocks; returns the height of the head.
@@ -233,7 +234,7 @@ impl Fixture {
         let chain = &self.context.chain;
         chain.publish().unwrap();
         let head = chain.head();
-        let txs = std::mem::take(&mut *self.appended.lock().unwrap());
+        let txs = std::mem::take(&mut *self.appended.lock());
         let state = chain.state(head.height()).unwrap();
         let sender = |address: Address| {
             let account = state.account(&account_key(&address)).unwrap();

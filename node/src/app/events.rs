@@ -1,6 +1,6 @@
 //! Dispatches network events to the parts of the node, and keeps readiness up to date.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use alloy_primitives::Bytes;
 use anyhow::bail;
@@ -264,7 +264,7 @@ async fn until_unready(node: &Node) {
 pub(super) fn status_source(chain: Chain, book: StatusBook) -> StatusSource {
     Arc::new(move |peer| {
         let head = chain.head();
-        let facts = book.lock().unwrap_or_else(PoisonError::into_inner);
+        let facts = book.lock();
         PeerStatus {
             chain: chain.spec().chain,
             height: head.height(),

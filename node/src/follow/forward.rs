@@ -50,7 +50,7 @@ impl Forwarding {
         let _memory = budget
             .acquire_many(bytes.max(MIN_RESERVED_BYTES) as u32)
             .await;
-        let usable = Vec::from_iter(self.follower.roster().usable());
+        let usable = Vec::from_iter(self.follower.roster.lock().usable());
         for (place, index) in usable.iter().enumerate() {
             let upstream = &self.follower.upstreams[*index].endpoint;
             let time = if place + 1 < usable.len() {

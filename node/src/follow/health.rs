@@ -40,7 +40,7 @@ fn obstacle(
             height,
         });
     }
-    let roster = follower.roster();
+    let roster = follower.roster.lock();
     let Some(announced) = roster.usable().find_map(|index| roster.head_of(index).ok()) else {
         let troubles = follower.upstreams.iter().enumerate();
         let troubles = troubles.filter_map(|(index, upstream)| {

@@ -51,7 +51,8 @@ impl UpstreamSource {
     /// Shuns the upstream, and has its task withdraw it from sync.
     pub(super) fn strike(&self, trouble: Trouble) {
         self.follower
-            .roster()
+            .roster
+            .lock()
             .strike(self.index, trouble, self.follower.now());
         self.follower.upstreams[self.index].changed.notify_one();
     }

@@ -70,20 +70,21 @@ impl Watch<'_> {
         loop {
             let shunned = self
                 .follower
-                .roster()
+                .roster
+                .lock()
                 .shunned_for(self.index, self.follower.now());
             if !shunned.is_zero() {
                 self.publish(None, &mut logged);
                 sleep(shunned).await;
             }
             let (began, before) = (Instant::now(), self.node.chain.head().height());
-            let is_primary = self.follower.roster().primary() == self.index;
+            let is_primary = self.follower.roster.lock().primary() == self.index;
             let outcome = tokio::select! {
                 outcome = self.poll(is_primary) => outcome?,
                 () = changed.notified() => continue,
             };
             let head = outcome.as_ref().map(|(announced, _)| announced.height);
-            self.follower.roster().note(
+            self.follower.roster.lock().note(
                 self.index,
                 head.map_err(Trouble::clone),
                 self.follower.now(),
@@ -163,7 +164,7 @@ impl Watch<'_> {
     async fn ask(&self, is_primary: bool) -> Result<Announcement, Trouble> {
         let (chain, head) = (&self.node.chain, self.node.chain.head());
         // The first answer must not wait, or the node would be unready for seconds on an idle chain.
-        let is_heard = self.follower.roster().head_of(self.index).is_ok();
+        let is_heard = self.follower.roster.lock().head_of(self.index).is_ok();
         let wants_blocks = is_primary && is_heard && !chain.lacks_state();
         let request = SyncRequest::Head {
             height: head.height(),
@@ -196,7 +197,7 @@ impl Watch<'_> {
     fn publish(&self, announced: Option<&Announcement>, logged: &mut Option<Trouble>) {
         let (follower, upstream, key) = (self.follower, self.endpoint(), self.endpoint().key());
         let own = self.node.chain.head().height();
-        let mut roster = follower.roster();
+        let mut roster = follower.roster.lock();
         let (trouble, primary) = (
             roster.head_of(self.index).err().cloned(),
             roster.review(own, follower.now()),

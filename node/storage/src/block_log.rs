@@ -29,7 +29,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -42,6 +42,7 @@ use axolotl_common::{
     limits::BLOCK_RECORD_PREFIX_BYTES,
 };
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
+use parking_lot::Mutex;
 
 pub use self::marks::Marks;
 use self::{heights::HeightIndex, oldest::Oldest};
@@ -618,7 +619,7 @@ impl BlockLog {
                 continue;
             }
             let stored = self.stored_form(block.payload);
-            let mut log = self.lock();
+            let mut log = self.log.lock();
             if self.index.get(block.height)? == Some(position) {
                 let failed = failures::read(&self.reader, block.height, position)?;
                 let position = log.append(&[&stored])?;
@@ -629,7 +630,7 @@ impl BlockLog {
         self.sync()?;
         self.index.sync()?;
         self.oldest.set(Height(oldest))?;
-        self.lock().drop_below(kept)?;
+        self.log.lock().drop_below(kept)?;
         Ok(true)
     }
 
@@ -654,7 +655,7 @@ impl BlockLog {
 
     /// Position at which the next record will begin.
     pub fn end(&self) -> u64 {
-        self.lock().end()
+        self.log.lock().end()
     }
 
     /// Bytes on disk.
@@ -683,7 +684,7 @@ impl BlockLog {
         let stored = self.stored_form(parts.concat());
         let failed = new.receipts.and_then(axolotl_ledger::failures::encode);
         // Held until the index has the record: a checkpoint may begin right above it.
-        let mut log = self.lock();
+        let mut log = self.log.lock();
         let position = log.append(&[&stored])?;
         failures::append(&mut log, new.height, failed.as_deref())?;
         Ok(self.index.set(new.height, position)?)
@@ -694,7 +695,7 @@ impl BlockLog {
     /// # Errors
     /// Every error is final: the process must end.
     pub fn sync(&self) -> Result<(), LogError> {
-        self.lock().sync()
+        self.log.lock().sync()
     }
 
     /// Makes the index durable, and the records that it names: before a checkpoint is, so that what lies before the
@@ -763,11 +764,7 @@ impl BlockLog {
     /// # Errors
     /// When the log cannot be opened.
     pub fn break_writes(&self) -> Result<(), LogError> {
-        self.lock().break_writes()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, RecordLog> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock().break_writes()
     }
 }
 

@@ -32,9 +32,10 @@ use std::{
     io, mem,
     os::unix::fs::FileExt,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
 };
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::StorageBackend;
 
 use self::checksums::Checksums;
@@ -110,10 +111,7 @@ impl CheckedFile {
     }
 
     fn read_block(&self, block: u64, out: &mut [u8]) -> io::Result<()> {
-        let unwritten = self
-            .unwritten
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let unwritten = self.unwritten.read();
         if let Some(data) = unwritten.get(&block) {
             out.copy_from_slice(data);
             return Ok(());
@@ -122,14 +120,14 @@ impl CheckedFile {
         let (place, sum_place) = places(block);
         let mut sum = [0; CHECKSUM_BYTES];
         let read = self.file.read_exact_at(out, place).and_then(|()| {
-            sum = lock(&self.checksums).get(&self.file, sum_place)?;
+            sum = self.checksums.lock().get(&self.file, sum_place)?;
             Ok(())
         });
         self.check(block, place, read, out, &sum)
     }
 
     fn write_block(&self, block: u64, data: &[u8]) -> io::Result<()> {
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         // At its commit, redb writes each leaf again that has left its cache. Older blocks are not compared: after a failed sync,
         // the page cache may show what the disk lacks.
         if writer.contains(&block) {
@@ -139,15 +137,11 @@ impl CheckedFile {
                 return Ok(());
             }
         }
-        let unwritten = || {
-            self.unwritten
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let unwritten = || self.unwritten.write();
         let is_full = unwritten().len() >= MAX_UNWRITTEN;
         if is_full {
             self.write_out(&writer)?;
-            if lock(&self.checksums).is_full() {
+            if self.checksums.lock().is_full() {
                 self.write_checksums(&writer)?;
             }
             // The sync of a vote would otherwise queue behind a whole checkpoint.
@@ -160,10 +154,7 @@ impl CheckedFile {
 
     /// Writes the blocks that wait. After an error they all still wait.
     fn write_out(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
-        let unwritten = self
-            .unwritten
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let unwritten = self.unwritten.read();
         let blocks: Vec<(u64, &[u8])> = unwritten.iter().map(|(n, data)| (*n, &**data)).collect();
         let neighbours =
             blocks.chunk_by(|a, b| places(a.0).0 + BLOCK_BYTES as u64 == places(b.0).0);
@@ -175,33 +166,30 @@ impl CheckedFile {
             self.file.write_all_at(&joined, places(run[0].0).0)?;
             for (block, data) in run {
                 let sum = checksum(*block, data);
-                lock(&self.checksums).set(&self.file, places(*block).1, sum)?;
+                self.checksums
+                    .lock()
+                    .set(&self.file, places(*block).1, sum)?;
             }
         }
         drop(unwritten);
-        let written = mem::take(
-            &mut *self
-                .unwritten
-                .write()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        let written = mem::take(&mut *self.unwritten.write());
         drop(written);
         Ok(())
     }
 
     /// Writes the changed checksums and forgets all, so that damage to them on disk is found. After an error none is forgotten.
     fn write_checksums(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
-        let changed = lock(&self.checksums).changed();
+        let changed = self.checksums.lock().changed();
         for (place, bytes) in changed {
             self.file.write_all_at(&bytes, place)?;
         }
-        *lock(&self.checksums) = Checksums::default();
+        *self.checksums.lock() = Checksums::default();
         Ok(())
     }
 
     /// Hands everything that was written so far to the system.
     fn flush(&self) -> io::Result<()> {
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         *writer = HashSet::new();
         self.write_out(&writer)?;
         self.write_checksums(&writer)
@@ -238,10 +226,6 @@ impl CheckedFile {
         let mark = checksum(0, &header).map(|byte| !byte);
         self.file.write_all_at(&mark, header.len() as u64)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns whether redb wrote a file without this backend: it has redb's magic number, and zeros for the header's checksum.
@@ -394,8 +378,8 @@ mod tests {
         let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
         let is_written = |byte| {
             file.write_block(1, &[byte; BLOCK_BYTES]).unwrap();
-            let is_queued = !file.unwritten.read().unwrap().is_empty();
-            file.write_out(&lock(&file.writer)).unwrap();
+            let is_queued = !file.unwritten.read().is_empty();
+            file.write_out(&file.writer.lock()).unwrap();
             is_queued
         };
         file.set_len(2 * BLOCK_BYTES as u64).unwrap();

@@ -9,11 +9,12 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, BinaryHeap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use alloy_primitives::Address;
 use axolotl_ledger::{SkipReason, TransactionError, Tx, TxSource};
+use parking_lot::Mutex;
 
 use super::{
     pool::Pool,
@@ -111,7 +112,7 @@ impl BestTransactions {
 
     fn pull(&mut self) {
         let pool = Arc::clone(&self.pool);
-        let pool = lock(&pool);
+        let pool = pool.lock();
         if self.generation != pool.generation() {
             // The index has another order now; senders taken before are passed over.
             self.generation = pool.generation();
@@ -133,7 +134,7 @@ impl BestTransactions {
     }
 
     fn push_successor(&mut self, tx: &Tx) {
-        let pool = lock(&self.pool);
+        let pool = self.pool.lock();
         let next = pool.executable_at(&tx.sender(), tx.nonce().saturating_add(1));
         let next = next.and_then(|pooled| Candidate::new(&pool, pooled, self.base_fee));
         drop(pool);
@@ -168,14 +169,14 @@ impl TxSource for BestTransactions {
         tracing::debug!(hash = %tx.hash(), sender = %tx.sender(), %why, "left out of the block");
         self.last.take_if(|last| last.sender() == tx.sender());
         self.skipped.insert(tx.sender());
-        lock(&self.pool).suspect(tx.sender());
+        self.pool.lock().suspect(tx.sender());
     }
 
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         tracing::info!(hash = %tx.hash(), sender = %tx.sender(), %why, "dropped from the pool: no block can hold it");
         self.last.take_if(|last| last.sender() == tx.sender());
         self.skipped.insert(tx.sender());
-        lock(&self.pool).remove(&tx.hash());
+        self.pool.lock().remove(&tx.hash());
     }
 
     /// Leaves the sender out for this block; the caller that set the limit decides about the transaction.
@@ -183,8 +184,4 @@ impl TxSource for BestTransactions {
         self.last.take_if(|last| last.sender() == tx.sender());
         self.skipped.insert(tx.sender());
     }
-}
-
-pub(super) fn lock(pool: &Mutex<Pool>) -> MutexGuard<'_, Pool> {
-    pool.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,13 +10,14 @@ mod tests;
 use std::{
     collections::{HashMap, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
 use alloy_primitives::{B256, keccak256};
 use axolotl_ledger::{Block, BlockError, Cores, Transaction, TransactionError, Tx};
+use parking_lot::Mutex;
 
 use super::{TxPool, queue::size_of};
 
@@ -50,12 +51,8 @@ impl Default for Decoded {
 }
 
 impl Decoded {
-    fn lock(&self) -> MutexGuard<'_, Newest> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn get(&self, hash: &B256) -> Option<Tx> {
-        self.lock().by_hash.get(hash).cloned()
+        self.newest.lock().by_hash.get(hash).cloned()
     }
 }
 
@@ -87,7 +84,7 @@ impl TxPool {
             return Ok(known);
         }
         let tx = Arc::new(Transaction::decode(raw, self.spec.chain.id)?);
-        self.decoded.lock().insert(&tx);
+        self.decoded.newest.lock().insert(&tx);
         Ok(tx)
     }
 

@@ -35,7 +35,7 @@ mod waiting;
 use std::{
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -44,6 +44,7 @@ use std::{
 use alloy_primitives::{Address, B256, keccak256};
 use axolotl_common::{ChainParams, Fork};
 use axolotl_ledger::{ChainSpec, Rules, Transaction, TransactionError, Tx, transaction::FeeCaps};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, broadcast};
 
 pub use best::BestTransactions;
@@ -57,7 +58,6 @@ pub use pool::Pool;
 pub use reserve::Client;
 pub use waiting::{WaitReason, WaitingPage};
 
-use best::lock;
 use decoded::Decoded;
 use journal::Journal;
 
@@ -134,7 +134,7 @@ impl TxPool {
     /// # Errors
     /// [`TxPoolError::Full`].
     pub fn check_room(&self, raw: &[u8], client: Option<Client>) -> Result<(), TxPoolError> {
-        let pool = lock(&self.pool);
+        let pool = self.pool.lock();
         if pool.room().is_open() || client.is_some_and(|client| pool.has_reserve_for(client, false))
         {
             return Ok(());
@@ -153,7 +153,7 @@ impl TxPool {
             return Ok(());
         };
         let hash = keccak256(raw);
-        let pool = lock(&self.pool);
+        let pool = self.pool.lock();
         if pool.room().is_outbid_by(fees) || pool.knows(&hash) || pool.has_gap_at(nonce) {
             return Ok(());
         }
@@ -176,7 +176,7 @@ impl TxPool {
     }
 
     fn params(&self) -> ChainParams {
-        *self.params.read().unwrap_or_else(PoisonError::into_inner)
+        *self.params.read()
     }
 
     /// Checks the length of an encoded transaction, before its signatures are.
@@ -213,7 +213,7 @@ impl TxPool {
         if self.params() == params {
             return;
         }
-        *self.params.write().unwrap_or_else(PoisonError::into_inner) = params;
+        *self.params.write() = params;
         self.change(|pool| {
             pool.follow_gas_limit(params.gas_limit);
             for tx in pool.by_arrival() {
@@ -226,13 +226,13 @@ impl TxPool {
 
     /// Accepts fee caps down to this floor from now on, if it is lower than the current one.
     pub fn lower_floor(&self, floor: u64) {
-        let mut params = self.params.write().unwrap_or_else(PoisonError::into_inner);
+        let mut params = self.params.write();
         params.base_fee_floor = params.base_fee_floor.min(floor);
     }
 
     /// Returns the tip that a new transaction must exceed: see [`Pool::tip_to_beat`].
     pub fn tip_to_beat(&self, base_fee: u64) -> Option<u128> {
-        lock(&self.pool).tip_to_beat(base_fee)
+        self.pool.lock().tip_to_beat(base_fee)
     }
 
     /// Checks new transactions against the rules of this fork, or of a later one whose time has come.
@@ -304,7 +304,7 @@ impl TxPool {
     /// Changes the pool, and reports what it dropped.
     fn change<T>(&self, change: impl FnOnce(&mut Pool) -> T) -> T {
         let (outcome, dropped) = {
-            let mut pool = lock(&self.pool);
+            let mut pool = self.pool.lock();
             (change(&mut pool), pool.dropped.take_unreported())
         };
         for Dropped { hash, reason } in dropped {
@@ -317,7 +317,7 @@ impl TxPool {
     /// Returns why a transaction left the pool without a block, if that is remembered
     /// ([`dropped::DROPPED_MAX`]).
     pub fn dropped(&self, hash: &B256) -> Option<DropReason> {
-        lock(&self.pool).dropped(hash)
+        self.pool.lock().dropped(hash)
     }
 
     /// Blocks until every transaction added so far is in the journal. Only then is a hash returned
@@ -339,7 +339,7 @@ impl TxPool {
 
     /// Lets a transaction wait for a block of its own. Returns whether it is in the pool.
     pub fn mark_heavy(&self, hash: &B256) -> bool {
-        let Some(noted) = lock(&self.pool).mark_heavy(hash) else {
+        let Some(noted) = self.pool.lock().mark_heavy(hash) else {
             return false;
         };
         tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction is too slow for an ordinary block; it gets one of its own");
@@ -352,7 +352,7 @@ impl TxPool {
 
     /// Records that a transaction gets a block of its own, whichever node found it heavy: see [`Pool::bound_sender_of`].
     pub fn bound_sender_of(&self, hash: &B256) {
-        lock(&self.pool).bound_sender_of(hash);
+        self.pool.lock().bound_sender_of(hash);
     }
 
     /// Removes a transaction from the pool, and refuses it until its nonce is used or its hash is
@@ -372,22 +372,24 @@ impl TxPool {
 
     /// Returns the transaction for a heavy block: see [`Pool::next_heavy`].
     pub fn next_heavy(&self, base_fee: u64) -> Option<Tx> {
-        lock(&self.pool).next_heavy(base_fee)
+        self.pool.lock().next_heavy(base_fee)
     }
 
     /// Holds no empty block against a transaction for this long. Only the leader knows which ones wait for a heavy block.
     pub fn excuse_empty_blocks(&self, time: Duration) {
-        lock(&self.pool).excuse_empty_blocks(self.created.elapsed() + time);
+        self.pool
+            .lock()
+            .excuse_empty_blocks(self.created.elapsed() + time);
     }
 
     /// Returns the hashes of the transactions that were set aside last.
     pub fn last_set_aside(&self, most: usize) -> Vec<B256> {
-        lock(&self.pool).last_set_aside(most)
+        self.pool.lock().last_set_aside(most)
     }
 
     /// Returns whether a transaction waits for a block of its own.
     pub fn is_heavy(&self, hash: &B256) -> bool {
-        lock(&self.pool).is_heavy(hash)
+        self.pool.lock().is_heavy(hash)
     }
 
     /// Returns the metrics of the pool.
@@ -397,33 +399,33 @@ impl TxPool {
 
     /// The transaction with this hash, if it is in the pool.
     pub fn get(&self, hash: &B256) -> Option<Tx> {
-        lock(&self.pool).get(hash)
+        self.pool.lock().get(hash)
     }
 
     /// Returns how far blocks have come through the arrivals in this pool: see [`Pool::reached`].
     pub fn reached(&self) -> u64 {
-        lock(&self.pool).reached()
+        self.pool.lock().reached()
     }
 
     /// Transactions of this node's clients that blocks should have included: see [`Pool::own_before`].
     pub fn own_before(&self, arrival: u64, most: usize) -> Vec<Tx> {
-        lock(&self.pool).own_before(arrival, most)
+        self.pool.lock().own_before(arrival, most)
     }
 
     /// Returns whether the transaction is in the pool.
     pub fn contains(&self, hash: &B256) -> bool {
-        lock(&self.pool).contains(hash)
+        self.pool.lock().contains(hash)
     }
 
     /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set aside: known
     /// transactions from gossip are dropped by hash, before their signature is checked.
     pub fn knows(&self, hash: &B256) -> bool {
-        lock(&self.pool).knows(hash)
+        self.pool.lock().knows(hash)
     }
 
     /// The nonce after the executable transactions of an account, if it has any.
     pub fn pending_nonce(&self, sender: &Address) -> Option<u64> {
-        lock(&self.pool).pending_nonce(sender)
+        self.pool.lock().pending_nonce(sender)
     }
 
     /// Transactions for a block with this base fee, best first.
@@ -433,7 +435,7 @@ impl TxPool {
 
     /// Returns what a block with this base fee could hold.
     pub fn work(&self, base_fee: u64) -> PoolWork {
-        let pool = lock(&self.pool);
+        let pool = self.pool.lock();
         let found = pool.work(base_fee);
         // Stored under the lock, so that it is seen with the next transaction that is added.
         self.has_work.store(found == PoolWork::Ordinary, Relaxed);
@@ -457,12 +459,13 @@ impl TxPool {
 
     /// Everything in the pool, by sender.
     pub fn content(&self) -> Vec<SenderContent> {
-        lock(&self.pool).content()
+        self.pool.lock().content()
     }
 
     /// Returns at most so many transactions from this sender and nonce on, in that order.
     pub fn starting_at(&self, sender: Address, nonce: u64, most: usize) -> Vec<Tx> {
-        lock(&self.pool)
+        self.pool
+            .lock()
             .starting_at(sender, nonce)
             .take(most)
             .cloned()
@@ -471,27 +474,27 @@ impl TxPool {
 
     /// Makes a transaction this node's own, so that it reminds leaders of it. Returns whether it is in the pool.
     pub fn adopt(&self, hash: &B256) -> bool {
-        lock(&self.pool).adopt(hash)
+        self.pool.lock().adopt(hash)
     }
 
     /// Returns a part of the pool, with why each transaction waits: see [`Pool::waiting`].
     pub fn waiting(&self, offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
-        lock(&self.pool).waiting(offset, limit, base_fee)
+        self.pool.lock().waiting(offset, limit, base_fee)
     }
 
     /// Transactions in the pool.
     pub fn len(&self) -> usize {
-        lock(&self.pool).len()
+        self.pool.lock().len()
     }
 
     /// Returns whether there is none.
     pub fn is_empty(&self) -> bool {
-        lock(&self.pool).is_empty()
+        self.pool.lock().is_empty()
     }
 
     /// Returns the size of the pool.
     pub fn stats(&self) -> PoolStats {
-        lock(&self.pool).stats()
+        self.pool.lock().stats()
     }
 
     /// Subscribes to transactions that become executable. Bounded by [`NEW_TRANSACTIONS_CAPACITY`].

@@ -1,14 +1,8 @@
 //! The connection to the Docker engine: one client, a timeout on every call, errors that say what to do.
 
 use std::{
-    collections::HashMap,
-    error::Error as _,
-    future::Future,
-    io,
-    os::unix::fs::MetadataExt,
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-    time::Duration,
+    collections::HashMap, error::Error as _, future::Future, io, os::unix::fs::MetadataExt,
+    path::PathBuf, time::Duration,
 };
 
 use axolotl_registry_runtime::RuntimeFault;
@@ -18,6 +12,7 @@ use bollard::{
     models::{ImageInspect, Volume},
     query_parameters::{ListVolumesOptions, RemoveVolumeOptions},
 };
+use parking_lot::Mutex;
 use strum::IntoStaticStr;
 use tokio::time::timeout;
 
@@ -198,18 +193,14 @@ impl Engine {
         }
     }
 
-    fn kept(&self) -> std::sync::MutexGuard<'_, Option<Docker>> {
-        self.client.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a client for the engine's version of the API.
     pub(super) async fn client(&self) -> Result<Docker, EngineError> {
-        if let Some(client) = self.kept().clone() {
+        if let Some(client) = self.client.lock().clone() {
             return Ok(client);
         }
         let client = self.connect().map_err(|e| self.explain(e))?;
         let client = self.timed(CALL, client.negotiate_version()).await?;
-        *self.kept() = Some(client.clone());
+        *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
@@ -256,7 +247,7 @@ impl Engine {
         let answer = self.timed(limit, ask(client)).await;
         if answer.as_ref().is_err_and(EngineError::is_disconnected) {
             // The engine may come back with another version.
-            *self.kept() = None;
+            *self.client.lock() = None;
         }
         answer
     }

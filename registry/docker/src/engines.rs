@@ -6,11 +6,7 @@
 //! that no second one is started with the same key, and the silence of their nodes decides who is replaced. What is to be
 //! stopped there ends when the engine answers again, and data there is kept until then.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::{
@@ -18,6 +14,7 @@ use axolotl_registry_core::instance::{
 };
 use axolotl_registry_runtime::{Attempt, ReaderSpec, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, join_all};
+use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{DockerOptions, DockerRuntime, readers};
@@ -166,8 +163,9 @@ impl DockerEngines {
                 .map(|all| all.concat());
         }
         let found = self.engines.iter().zip(listed);
-        let found = found
-            .flat_map(|(engine, listed)| listed.unwrap_or_else(|_| engine.seen().found.clone()));
+        let found = found.flat_map(|(engine, listed)| {
+            listed.unwrap_or_else(|_| engine.seen.lock().found.clone())
+        });
         Ok(found.collect())
     }
 
@@ -209,10 +207,6 @@ fn away(machine: &Machine) -> RuntimeFault {
 }
 
 impl MachineEngine {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the engine answered when it was last asked.
     fn answers(&self) -> bool {
         !self.runtime.inner.is_broken.load(Ordering::Relaxed)
@@ -220,13 +214,13 @@ impl MachineEngine {
 
     /// Whether a container or volume of the node was here at the last listing.
     fn has_seen(&self, node: &NodeId) -> bool {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         seen.found.iter().any(|found| found.instance.node == *node)
     }
 
     /// Returns how many nodes run here.
     fn running(&self) -> usize {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         seen.found
             .iter()
             .filter(|found| found.ended.is_none())
@@ -236,7 +230,7 @@ impl MachineEngine {
     /// Starts a node that has its data here. What was to be stopped while the engine did not answer ends first: it would be
     /// taken for the node that is started now, and may run another release.
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
-        let is_clear = self.seen().unwanted.is_empty();
+        let is_clear = self.seen.lock().unwanted.is_empty();
         if !is_clear {
             self.list().await?;
         }
@@ -259,11 +253,11 @@ impl MachineEngine {
 
     /// Returns the nodes with data here; those of the last listing if the engine does not answer.
     async fn chain_data(&self) -> Vec<NodeId> {
-        let is_away = self.seen().is_away;
+        let is_away = self.seen.lock().is_away;
         if !is_away && let Ok(nodes) = self.ask(Attempt::List, self.runtime.chain_data()).await {
             return nodes;
         }
-        let seen = self.seen();
+        let seen = self.seen.lock();
         seen.found
             .iter()
             .map(|found| found.instance.node.clone())
@@ -272,7 +266,7 @@ impl MachineEngine {
 
     async fn list(&self) -> Result<Vec<Found>, RuntimeError> {
         let listed = self.ask(Attempt::List, self.runtime.list()).await;
-        let was_away = std::mem::replace(&mut self.seen().is_away, listed.is_err());
+        let was_away = std::mem::replace(&mut self.seen.lock().is_away, listed.is_err());
         let name = &self.machine.name;
         match &listed {
             Err(error) if !was_away => {
@@ -285,7 +279,7 @@ impl MachineEngine {
         for found in &mut found {
             self.end_unwanted(found).await;
         }
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         let is_here = |token: &String| found.iter().any(|one| one.instance.token == *token);
         seen.unwanted.retain(is_here);
         seen.found.clone_from(&found);
@@ -297,13 +291,13 @@ impl MachineEngine {
     /// power.
     async fn end_unwanted(&self, found: &mut Found) {
         let token = &found.instance.token;
-        if !self.seen().unwanted.contains(token) {
+        if !self.seen.lock().unwanted.contains(token) {
             return;
         }
         if found.ended.is_none() && self.runtime.inner.crash(token).await.is_err() {
             return;
         }
-        self.seen().unwanted.remove(token);
+        self.seen.lock().unwanted.remove(token);
         found.ended = Some(Exit::Clean);
     }
 
@@ -311,7 +305,7 @@ impl MachineEngine {
     fn leave(&self, instance: &Instance) {
         let (name, node) = (&self.machine.name, &instance.node);
         tracing::warn!(%node, machine = %name, "{name} is unreachable: {node} will be stopped when it is back");
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.found
             .retain(|found| found.instance.token != instance.token);
         if seen.unwanted.len() < MAX_UNWANTED {
@@ -343,7 +337,10 @@ impl Runtime for DockerEngines {
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let present = self.engines.iter().filter(|engine| !engine.seen().is_away);
+            let present = self
+                .engines
+                .iter()
+                .filter(|engine| !engine.seen.lock().is_away);
             let checks: Vec<_> = present
                 .map(|engine| engine.ask(Attempt::Check, engine.runtime.check(release)))
                 .collect();

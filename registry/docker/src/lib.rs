@@ -31,7 +31,7 @@ use std::{
     collections::{BTreeSet, HashMap},
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -50,6 +50,7 @@ use bollard::query_parameters::{
     StartContainerOptions, StopContainerOptions,
 };
 use futures::future::{BoxFuture, FutureExt};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -155,14 +156,6 @@ impl DockerRuntime {
 }
 
 impl Inner {
-    fn lives(&self) -> MutexGuard<'_, Lives> {
-        self.lives.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn served(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the containers of the network, or of one of its nodes.
     async fn containers(&self, node: Option<&NodeId>) -> Result<Vec<Container>, EngineError> {
         let mut labels = vec![format!("{NETWORK}={}", self.options.network)];
@@ -187,7 +180,7 @@ impl Inner {
         for container in &mut containers {
             // The engine's list is a moment behind its events: a container whose end was reported is
             // listed as running for some milliseconds, and would not be started again.
-            let ended = self.lives().end(&container.id).is_some();
+            let ended = self.lives.lock().end(&container.id).is_some();
             if container.life == Life::Runs && ended && !self.runs(&container.id).await? {
                 container.life = Life::Ended;
             }
@@ -234,7 +227,7 @@ impl Inner {
         if !self.knows_image.load(Ordering::Relaxed) && self.wanted_image().await.is_ok() {
             self.knows_image.store(true, Ordering::Relaxed);
         }
-        let lives = self.lives();
+        let lives = self.lives.lock();
         let found = containers.iter().map(|c| c.found(lives.end(&c.id)));
         // A node whose container is gone is started again on its volume.
         Ok(found.chain(volumes).collect())
@@ -269,7 +262,7 @@ impl Inner {
 
     /// Kills a container, whose end then counts as a crash although somebody asked for it.
     async fn crash(&self, id: &str) -> Result<(), EngineError> {
-        self.lives().expect_crash(id);
+        self.lives.lock().expect_crash(id);
         let id = id.to_owned();
         let options = KillContainerOptions {
             signal: "SIGKILL".to_owned(),
@@ -287,7 +280,7 @@ impl Inner {
     /// Removes a container that a new one replaces, without reporting that. If the new one fails to start, the old one is still on
     /// record, and its removal would count as an operator's decision to retire the node.
     async fn supersede(&self, id: &str) -> Result<(), EngineError> {
-        self.lives().supersede(id);
+        self.lives.lock().supersede(id);
         self.discard(id).await
     }
 

@@ -4,15 +4,12 @@
 //! tags and build time of each pinned image are recorded while it exists. Afterwards one of those tags stands in for it,
 //! unless that is an older build.
 
-use std::{
-    fs, io,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fs, io, path::PathBuf};
 
 use axolotl_storage::files::write_atomic;
 use bollard::models::ImageInspect;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::engine::{Engine, EngineError};
@@ -87,13 +84,9 @@ impl PinnedImages {
         Err(error)
     }
 
-    fn records(&self) -> MutexGuard<'_, Vec<PinnedImage>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a record, and marks it as the most recently used.
     fn touch(&self, id: &str) -> Option<PinnedImage> {
-        let mut records = self.records();
+        let mut records = self.records.lock();
         let index = records.iter().position(|record| record.id == id)?;
         records[..=index].rotate_right(1);
         records.first().cloned()
@@ -110,7 +103,7 @@ impl PinnedImages {
         if tags.iter().any(|tag| tag == name) {
             tags = vec![name.to_owned()];
         }
-        let mut records = self.records();
+        let mut records = self.records.lock();
         records.retain(|record| record.id != id);
         records.insert(
             0,
@@ -133,7 +126,11 @@ impl PinnedImages {
 
     /// Logs a substitution once.
     fn announce(&self, id: &str, tag: &str, substitute: &str) {
-        if let Some(record) = self.records().iter_mut().find(|record| record.id == id)
+        if let Some(record) = self
+            .records
+            .lock()
+            .iter_mut()
+            .find(|record| record.id == id)
             && record.substitute.as_deref() != Some(substitute)
         {
             record.substitute = Some(substitute.to_owned());

@@ -37,7 +37,7 @@ impl Inner {
         let token = self.options.tokens.token(TokenId::Instance(node.clone()));
         let archive = archive(FILE, token.reveal().as_bytes())?;
         self.upload(id, archive).await?;
-        let mut served = self.served();
+        let mut served = self.served.lock();
         if served.len() >= MAX_REMEMBERED {
             served.clear();
         }
@@ -76,7 +76,7 @@ impl Inner {
         for container in containers {
             let is_due = container.life == Life::Runs
                 && container.origin == Origin::Given
-                && !self.served().contains(&container.id);
+                && !self.served.lock().contains(&container.id);
             if is_due {
                 self.try_hand_token(container).await;
             }

@@ -191,7 +191,7 @@ impl Watcher {
             self.first = at;
         }
         self.last = self.last.max(at);
-        let seen = self.inner.lives().take(&id, &action, &attributes, at);
+        let seen = self.inner.lives.lock().take(&id, &action, &attributes, at);
         tracing::debug!(%node, action, container = id, change = ?seen, "an event of the engine");
         let change = match seen {
             None => return,

@@ -71,7 +71,7 @@ impl Inner {
             self.put_budget(min_available).await?;
             *written = Some((min_available, Instant::now()));
         }
-        let pods = self.pods().clone();
+        let pods = self.pods.lock().clone();
         let named = |(name, pod): (&String, _)| Some((name.clone(), node(pod)?, label(pod, ROLE)));
         let named: Vec<_> = pods.iter().filter_map(named).collect();
         let all = named

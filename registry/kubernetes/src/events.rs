@@ -34,7 +34,7 @@ impl Inner {
             return Ok(());
         };
         let found = {
-            let pods = self.pods();
+            let pods = self.pods.lock();
             let mut of_node = pods
                 .values()
                 .filter(|pod| node(pod).as_ref() == Some(subject));

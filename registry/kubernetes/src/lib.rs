@@ -36,7 +36,7 @@ mod zones;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -56,6 +56,7 @@ use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
     jiff::Timestamp,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, mpsc},
     time::{Instant, sleep},
@@ -181,10 +182,6 @@ impl KubernetesRuntime {
 }
 
 impl Inner {
-    fn pods(&self) -> MutexGuard<'_, BTreeMap<String, Pod>> {
-        self.pods.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the pods of a node as the API server has them now, those that were left alone included.
     async fn pods_of(&self, node: &NodeId) -> Result<Vec<Pod>, ClusterError> {
         let labels = format!("{},{NODE}={node}", self.options.pods());
@@ -228,7 +225,7 @@ impl Inner {
     /// Reports for each pod whether it is blocked. Uses the watch's copies, so that no report overtakes a newer one.
     fn report_blocked(&self, claims: &[PersistentVolumeClaim]) {
         let now = Timestamp::now();
-        for pod in self.pods().values() {
+        for pod in self.pods.lock().values() {
             if let Some(change) = blocked::report(pod, blocked::fault(pod, claims, now)) {
                 // The receiver is waiting for this listing. If its queue is full, the next listing reports again.
                 let _ = self.changes.try_send(change);
@@ -318,7 +315,7 @@ impl Inner {
         };
         // A volume may be tied to its machine, and a pod that avoids that would never start.
         if !is_placed(&claim) {
-            let others: Vec<Pod> = self.pods().values().cloned().collect();
+            let others: Vec<Pod> = self.pods.lock().values().cloned().collect();
             let reserved = self.hosts_named(spec.reserved.as_ref());
             let mut avoided = machines::unreachable(&others).await;
             avoided.extend(reserved.iter().map(String::as_str));

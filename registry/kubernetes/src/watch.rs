@@ -61,7 +61,7 @@ async fn follow(
         .items
         .into_iter()
         .filter_map(|pod| Some((pod.metadata.name.clone()?, pod)));
-    *inner.pods() = named.collect();
+    *inner.pods.lock() = named.collect();
     let mut at = listed.metadata.resource_version;
     // What happened before the listing was not reported: the reconciler lists everything, too.
     tell(changes, [Change::Look]).await;
@@ -115,8 +115,8 @@ async fn watch(
         }
         let name = pod.metadata.name.clone().unwrap_or_default();
         let before = match is_gone {
-            true => inner.pods().remove(&name),
-            false => inner.pods().insert(name, pod.clone()),
+            true => inner.pods.lock().remove(&name),
+            false => inner.pods.lock().insert(name, pod.clone()),
         };
         let store = &inner.options.store_id;
         let mut news = observe::changes(before.as_ref(), &pod, store);

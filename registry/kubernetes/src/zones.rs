@@ -3,10 +3,7 @@
 //! Machines are objects outside of the namespace. Reading them takes a ClusterRole, which `deploy/kubernetes/overlays/zones`
 //! has. Without it or the label, the machine's name is the zone: validators that share a host fail together in any case.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use axolotl_common::{Hash, Zone};
 use axolotl_registry_core::instance::{Found, Machine};
@@ -37,14 +34,10 @@ fn zone_of_host(name: &str) -> Option<Zone> {
 }
 
 impl Inner {
-    fn zones(&self) -> MutexGuard<'_, BTreeMap<String, Option<Zone>>> {
-        self.zones.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reads the zones of machines that run these pods, each machine once.
     pub(super) async fn read_zones(&self, pods: &[Pod]) {
         for name in pods.iter().filter_map(machine) {
-            if self.zones().contains_key(name) {
+            if self.zones.lock().contains_key(name) {
                 continue;
             }
             let path = format!("/api/v1/nodes/{name}");
@@ -58,7 +51,7 @@ impl Inner {
                 // The next listing asks again.
                 Err(_) => return,
             };
-            let mut zones = self.zones();
+            let mut zones = self.zones.lock();
             if zones.len() >= MAX_MACHINES {
                 zones.clear();
             }
@@ -68,7 +61,7 @@ impl Inner {
 
     /// Returns the machines that are this zone by themselves, which no rule about the label keeps a pod off.
     pub(super) fn hosts_named(&self, zone: Option<&Zone>) -> BTreeSet<String> {
-        let known = self.zones();
+        let known = self.zones.lock();
         let hosts = known.iter().filter(|(name, label)| {
             label.is_none() && zone.is_some() && zone_of_host(name).as_ref() == zone
         });
@@ -83,7 +76,7 @@ impl Inner {
             return;
         };
         // A machine that was not read yet may have a label.
-        let known = self.zones().get(name).cloned();
+        let known = self.zones.lock().get(name).cloned();
         let zone = known.and_then(|label| label.or_else(|| zone_of_host(name)));
         found.instance.machine = zone.map(|zone| Machine {
             name: name.clone(),

@@ -1,11 +1,9 @@
 //! Tells a call that keeps failing from one that a retry will settle, so that only the first is a warning, and only once.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use axolotl_common::NodeId;
+use parking_lot::Mutex;
 
 /// The failure in a row that is logged as a warning.
 const WARN_AT: u32 = 3;
@@ -19,15 +17,12 @@ pub struct Retries(Mutex<BTreeMap<NodeId, u32>>);
 impl Retries {
     /// Whether the last attempt for a node failed.
     pub fn has_failed(&self, node: &NodeId) -> bool {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains_key(node)
+        self.0.lock().contains_key(node)
     }
 
     /// Records the result of an attempt. Returns its error, if that deserves a warning now.
     pub fn lasting<'a, T, E>(&self, node: &NodeId, result: &'a Result<T, E>) -> Option<&'a E> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let failures = counts.remove(node).unwrap_or(0).saturating_add(1);
         let error = result.as_ref().err()?;
         if counts.len() >= MAX_NODES {

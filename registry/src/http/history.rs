@@ -2,10 +2,7 @@
 //!
 //! Both sides call the registry, so a reader needs no port. The registry reads neither requests nor answers.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use axolotl_common::{
     ProcessId,
@@ -21,6 +18,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use tokio::{
     sync::{Notify, oneshot},
@@ -64,7 +62,7 @@ pub(super) struct Relay {
 impl Relay {
     /// Returns the requests whose nodes still wait.
     fn waiting(&self) -> MutexGuard<'_, Vec<Waiting>> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|one| !one.answer.is_closed());
         waiting
     }

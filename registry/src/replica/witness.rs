@@ -4,10 +4,11 @@ use std::{
     fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use axolotl_registry_core::kernel::failover::{Rollback, StorePosition, Witness};
+use parking_lot::Mutex;
 
 use crate::{
     authority::{SecretError, replace},
@@ -81,14 +82,9 @@ impl WitnessFile {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Witness, Option<StorePosition>)> {
-        let witness = self.0.witness.lock();
-        witness.unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Checks a position of the store that was requested at `asked_ms`, and records it durably.
     pub fn observe(&self, position: StorePosition, asked_ms: u64) -> Result<(), WitnessError> {
-        let mut state = self.lock();
+        let mut state = self.0.witness.lock();
         let (mut witness, written) = *state;
         witness.observe(position, asked_ms..wall_ms())?;
         // An older time in the file only makes a restarted replica more cautious.
@@ -102,6 +98,6 @@ impl WitnessFile {
 
     /// Returns what the replica has seen.
     pub fn get(&self) -> Witness {
-        self.lock().0
+        self.0.witness.lock().0
     }
 }

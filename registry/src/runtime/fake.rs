@@ -1,12 +1,10 @@
 //! A runtime without processes, for tests of the reconciler.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
 use futures::future::{BoxFuture, FutureExt, ready};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
@@ -48,32 +46,28 @@ impl FakeRuntime {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes the next spawns fail.
     pub fn fail_spawns(&self, count: usize) {
-        self.lock().fail_spawns = count;
+        self.inner.lock().fail_spawns = count;
     }
 
     /// Returns the nodes that run now.
     pub fn running(&self) -> Vec<NodeId> {
-        self.lock().running.keys().cloned().collect()
+        self.inner.lock().running.keys().cloned().collect()
     }
 
     /// Returns all commands to the runtime, in order: `spawn node1`, `stop node1`.
     pub fn history(&self) -> Vec<String> {
-        self.lock().history.clone()
+        self.inner.lock().history.clone()
     }
 
     /// Ends an instance.
     pub async fn end(&self, node: &NodeId, exit: Exit) {
-        let ended = self.lock().running.remove(node);
+        let ended = self.inner.lock().running.remove(node);
         if let Some(instance) = ended {
             let (node, token) = (instance.node.clone(), instance.token.clone());
             let trace = (instance, exit.clone());
-            self.lock().ended.insert(node.clone(), trace);
+            self.inner.lock().ended.insert(node.clone(), trace);
             // A receiver that is gone was killed together with its registry.
             let _ = self.changes.send(Change::Ended { node, token, exit }).await;
         }
@@ -93,7 +87,7 @@ impl Runtime for FakeRuntime {
     }
 
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.history.push(format!("spawn {}", spec.node));
         if inner.fail_spawns > 0 {
             inner.fail_spawns -= 1;
@@ -128,13 +122,13 @@ impl Runtime for FakeRuntime {
     }
 
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let nodes = inner.running.keys().chain(inner.ended.keys());
         ready(Ok(nodes.cloned().collect())).boxed()
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let found = |instance: &Instance, ended: Option<&Exit>| Found {
             instance: instance.clone(),
             origin: Origin::Registry,
@@ -149,7 +143,10 @@ impl Runtime for FakeRuntime {
     }
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.lock().history.push(format!("stop {}", instance.node));
+        self.inner
+            .lock()
+            .history
+            .push(format!("stop {}", instance.node));
         async {
             self.end(&instance.node, Exit::Clean).await;
             Ok(())
@@ -158,7 +155,10 @@ impl Runtime for FakeRuntime {
     }
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.lock().history.push(format!("kill {}", instance.node));
+        self.inner
+            .lock()
+            .history
+            .push(format!("kill {}", instance.node));
         async {
             let exit = Exit::Crash(Crash::Signal { signal: 9 });
             self.end(&instance.node, exit).await;
@@ -168,18 +168,21 @@ impl Runtime for FakeRuntime {
     }
 
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.history.push(format!("remove {node}"));
         ready(Ok(inner.ended.remove(node).is_some())).boxed()
     }
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.lock().history.push(format!("destroy key {node}"));
+        self.inner
+            .lock()
+            .history
+            .push(format!("destroy key {node}"));
         ready(Ok(())).boxed()
     }
 
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.lock().history.push(format!("erase {node}"));
+        self.inner.lock().history.push(format!("erase {node}"));
         ready(Ok(())).boxed()
     }
 }

@@ -28,7 +28,7 @@ use std::{
     os::unix::{fs::DirBuilderExt, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -42,6 +42,7 @@ use axolotl_service::{
     proc_fs,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
+use parking_lot::Mutex;
 use rustix::{
     fs::{Access, access},
     process::Signal,
@@ -179,13 +180,6 @@ impl ProcessRuntime {
         runtime
     }
 
-    fn watched(&self) -> MutexGuard<'_, BTreeMap<u32, Watched>> {
-        self.0
-            .watched
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn home(&self, node: &NodeId) -> PathBuf {
         self.0.options.nodes_dir.join(node.as_str())
     }
@@ -227,7 +221,7 @@ impl ProcessRuntime {
     /// Estimates the data of a new node: the median of the running ones, since an archive has more and a joining node less.
     fn typical_bytes(&self) -> u64 {
         let data = |watched: &Watched| self.home(&watched.instance.node).join("data");
-        let dirs: Vec<PathBuf> = self.watched().values().map(data).collect();
+        let dirs: Vec<PathBuf> = self.0.watched.lock().values().map(data).collect();
         let mut sizes: Vec<u64> = dirs.iter().map(|dir| disk::used_bytes(dir)).collect();
         sizes.sort_unstable();
         let middle = sizes.len().saturating_sub(1) / 2;
@@ -329,7 +323,7 @@ impl ProcessRuntime {
         let start_time = proc_fs::running(pid).map_or(0, |stat| stat.starttime);
         let watched = Watched::new(self.instance(&marker, pid, start_time, Some(ports)));
         let instance = watched.instance.clone();
-        self.watched().insert(pid, watched.clone());
+        self.0.watched.lock().insert(pid, watched.clone());
         let runtime = self.clone();
         tokio::spawn(async move {
             let exit = match child.wait().await {
@@ -363,13 +357,13 @@ impl ProcessRuntime {
     }
 
     fn running(&self, node: &NodeId) -> Option<Instance> {
-        let watched = self.watched();
+        let watched = self.0.watched.lock();
         let mut all = watched.values().map(|watched| &watched.instance);
         all.find(|instance| instance.node == *node).cloned()
     }
 
     async fn tell_gone(&self, pid: u32, watched: Watched, exit: Exit) {
-        self.watched().remove(&pid);
+        self.0.watched.lock().remove(&pid);
         let ended = Change::Ended {
             node: watched.instance.node,
             token: watched.instance.token,
@@ -412,7 +406,7 @@ impl ProcessRuntime {
         let ports = Ports::read(&self.home(&marker.node).join("ports.json"));
         let instance = self.instance(marker, pid, start_time, ports);
         let watched = Watched::new(instance.clone());
-        self.watched().insert(pid, watched.clone());
+        self.0.watched.lock().insert(pid, watched.clone());
         let runtime = self.clone();
         tokio::spawn(async move {
             process.exited().await;
@@ -447,13 +441,15 @@ impl ProcessRuntime {
         found.retain(|(.., marker)| self.home(&marker.node).join("ports.json").exists());
         found.extend(with_data.iter().filter_map(|node| self.adopted(node)));
         for (pid, start_time, marker) in found {
-            if !self.watched().contains_key(&pid) {
+            if !self.0.watched.lock().contains_key(&pid) {
                 // If the process exits in between, its node is found by the data.
                 self.watch_adopted(pid, start_time, &marker)?;
             }
         }
         let mut all: Vec<Found> = self
-            .watched()
+            .0
+            .watched
+            .lock()
             .values()
             .map(|watched| Found {
                 instance: watched.instance.clone(),
@@ -550,7 +546,7 @@ impl ProcessRuntime {
         let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? else {
             return Ok(());
         };
-        let known = self.watched().get(&pid).cloned();
+        let known = self.0.watched.lock().get(&pid).cloned();
         for (signal, limit) in [(Signal::TERM, TERM_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
             process.signal(signal)?;
             if timeout(limit, process.exited()).await.is_ok() {
@@ -642,7 +638,7 @@ impl Runtime for ProcessRuntime {
         let digest = options.digest();
         // Children of earlier releases read their token once, and their digest covers it.
         let earlier = settings_digest(&options.environment, &options.files);
-        let watched = self.watched();
+        let watched = self.0.watched.lock();
         let stale = watched.iter().filter(|(pid, _)| {
             marker::digest_of(**pid).is_some_and(|own| own != *digest && own != *earlier)
         });

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{
-        OnceLock, PoisonError, RwLock,
+        OnceLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::{Instant, SystemTime},
@@ -19,6 +19,7 @@ use axolotl_registry_core::check_access;
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::rpc_access::TokenFile;
 use axolotl_storage::genesis_file::staged;
+use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -176,7 +177,7 @@ impl Outside {
     /// Makes new keys visible to [`Registry::knows`] and [`Registry::trusts`].
     pub(super) fn publish_keys(&self, core: &Core) {
         let state = core.state();
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         // A node that is no longer on record stays known.
         known
             .values_mut()

@@ -12,12 +12,14 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         mpsc::{self, RecvTimeoutError, SyncSender},
     },
     thread::{self, JoinHandle},
     time::Duration,
 };
+
+use parking_lot::Mutex;
 
 /// Longest delay of a write that nobody waits for.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
@@ -120,10 +122,6 @@ impl Files {
     }
 }
 
-fn lock(files: &Mutex<Files>) -> MutexGuard<'_, Files> {
-    files.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Syncs a database that was opened without sled's flusher.
 #[derive(Debug)]
 pub(super) struct Syncer {
@@ -149,7 +147,7 @@ impl Syncer {
         let timer = thread::Builder::new().name("store-sync".to_owned());
         let timer = timer.spawn(move || {
             while stopped.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let mut files = lock(&shared);
+                let mut files = shared.lock();
                 // The next write reports a failure.
                 if files.is_dirty && files.attempt(Files::sync).is_err() {
                     return;
@@ -165,12 +163,12 @@ impl Syncer {
 
     /// Makes all writes so far durable.
     pub(super) fn sync(&self) -> sled::Result<()> {
-        lock(&self.files).attempt(Files::sync)
+        self.files.lock().attempt(Files::sync)
     }
 
     /// Has all writes so far synced within [`SYNC_INTERVAL`]. New blobs are synced now, since they also hold older data.
     pub(super) fn sync_soon(&self) -> sled::Result<()> {
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         files.is_dirty = true;
         files.attempt(Files::sync_blobs)
     }

@@ -1,13 +1,7 @@
 //! An API server and the kubelets behind it, as far as the registry uses them. It shows on request what a real one seldom
 //! does: a version that is forgotten, an answer that is lost, an object that somebody else changed.
 
-use std::{
-    cmp::Ordering,
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{cmp::Ordering, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use axolotl_registry_kubernetes::parse_quantity;
 use axum::{
@@ -17,6 +11,7 @@ use axum::{
     http::{Method, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// How long a watch without news takes.
@@ -297,14 +292,14 @@ pub(crate) fn status(state: &Value, restarts: u32) -> Value {
 
 async fn serve(State(server): State<ApiServer>, method: Method, uri: Uri, body: Bytes) -> Response {
     let is_watch = parameter(&uri, "watch").is_some();
-    if !is_watch || server.lock().moods.away {
-        return server.lock().handle(&method, &uri, &body);
+    if !is_watch || server.0.lock().moods.away {
+        return server.0.lock().handle(&method, &uri, &body);
     }
     let version = parameter(&uri, "resourceVersion").unwrap();
     let after = version.parse().unwrap();
     let begin = std::time::Instant::now();
     loop {
-        let news = server.lock().news(after);
+        let news = server.0.lock().news(after);
         if !news.is_empty() || begin.elapsed() > WATCH {
             return news.into_response();
         }
@@ -324,22 +319,18 @@ impl ApiServer {
         (server, address)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap()
-    }
-
     pub(crate) fn set(&self, change: impl FnOnce(&mut Moods)) {
-        change(&mut self.lock().moods);
+        change(&mut self.0.lock().moods);
     }
 
     /// Names of all pods that were ever made.
     pub(crate) fn made(&self) -> Vec<String> {
-        self.lock().made.clone()
+        self.0.lock().made.clone()
     }
 
     /// The object whose path ends with this.
     pub(crate) fn object(&self, end: &str) -> Option<Value> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let mut all = inner.objects.iter();
         let (_, object) = all.find(|(path, _)| path.ends_with(end))?;
         Some(object.clone())
@@ -347,7 +338,7 @@ impl ApiServer {
 
     /// Changes an object as another client would.
     pub(crate) fn change(&self, end: &str, change: &Value) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let path = inner.objects.keys().find(|path| path.ends_with(end));
         let path = path.unwrap().clone();
         let mut object = inner.objects[&path].clone();
@@ -357,7 +348,7 @@ impl ApiServer {
 
     /// Deletes an object as another client would.
     pub(crate) fn delete(&self, end: &str) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let path = inner.objects.keys().find(|path| path.ends_with(end));
         let path = path.unwrap().clone();
         inner.delete(&path);

@@ -5,7 +5,7 @@ use std::{
     io::{self, Read, Write},
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, UNIX_EPOCH},
@@ -17,6 +17,7 @@ use axolotl_chain::{
 };
 use axolotl_common::{BlockProof, Hash, Height, crypto::random_bytes};
 use axolotl_ledger::ChainSpec;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     ArchiveError, Base, Catalog, Manifest, Pack, Route, Segment, Store, TimelineId,
@@ -160,7 +161,7 @@ impl Archive {
     }
 
     pub(crate) fn damaged_bases(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.damaged_bases.lock().expect("no holder panics")
+        self.damaged_bases.lock()
     }
 
     /// Writes the key's object again if it is damaged; returns whether it was. This process may have the only good copy.
@@ -643,7 +644,7 @@ impl Archive {
 
     /// Returns the proof of an archived block for which a node has shown another.
     pub(crate) fn fork(&self) -> MutexGuard<'_, Option<BlockProof>> {
-        self.fork.lock().expect("no holder panics")
+        self.fork.lock()
     }
 
     /// Reads a segment; `None` if it is missing or damaged.

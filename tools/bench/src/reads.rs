@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Instant,
 };
 
 use alloy_primitives::TxKind;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -103,7 +104,7 @@ impl Reads {
             Ok(answer) => error_of(&answer),
             Err(error) => Some(error),
         };
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.answers.lock();
         match error {
             None => answers.latencies[method].record(due.elapsed()),
             Some(error) => answers.failures.add(&error),
@@ -138,7 +139,7 @@ impl Reads {
     /// Returns what became of the reads; `None` when there were none.
     pub(super) fn report(&self) -> Option<ReadReport> {
         let asked = self.asked.load(Ordering::Relaxed);
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let answers = self.answers.lock();
         let methods = METHODS.iter().zip(&answers.latencies);
         let latency_ms = methods.filter_map(|(name, all)| Some((*name, all.percentiles()?)));
         (asked > 0).then(|| ReadReport {

@@ -1,14 +1,12 @@
 //! WebSocket connections of the bench: those of a load (`--websocket`), and what subscribers share with them.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use axolotl_client::json_rpc::{Endpoint, RpcError};
 use axolotl_service::{basic_auth, bearer::BearerToken};
 use futures::{SinkExt, StreamExt};
+use parking_lot::Mutex;
 use reqwest::header::AUTHORIZATION;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value;
@@ -67,17 +65,13 @@ impl Sockets {
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Socket>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sends a request and returns the answer.
     ///
     /// # Errors
     /// [`RpcError::Unreachable`].
     pub(super) async fn post(&self, body: &str) -> Result<Value, RpcError> {
         loop {
-            let idle = self.idle().pop();
+            let idle = self.idle.lock().pop();
             let is_new = idle.is_none();
             let asked = async {
                 let mut socket = match idle {
@@ -89,7 +83,7 @@ impl Sockets {
             };
             let why = match timeout(self.timeout, asked).await {
                 Ok(Ok((socket, answer))) => {
-                    self.idle().push(socket);
+                    self.idle.lock().push(socket);
                     return Ok(answer);
                 }
                 // A node closes a connection that was idle for long.

@@ -9,7 +9,7 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -22,6 +22,7 @@ use axolotl_client::{
 };
 use axolotl_service::basic_auth::redacted;
 use futures::{SinkExt, StreamExt};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{
@@ -84,19 +85,19 @@ impl Seen {
 impl Arrivals {
     /// Measures delays from the block at this height on.
     pub(super) fn start_at(&self, first: u64) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.0.lock();
         seen.first = Some(first);
     }
 
     /// Records that a node shows the block at `height`.
     pub(super) fn block(&self, height: u64) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.0.lock();
         seen.block(height, Instant::now());
     }
 
     /// Records that a subscriber received a frame about the block at `height`.
     fn frame(&self, height: u64) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.0.lock();
         if seen.first.is_some_and(|first| height >= first) {
             let now = Instant::now();
             let delay = now - seen.block(height, now);
@@ -105,7 +106,7 @@ impl Arrivals {
     }
 
     fn percentiles(&self) -> Option<Percentiles> {
-        let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.0.lock();
         seen.delays.percentiles()
     }
 }

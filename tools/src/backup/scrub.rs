@@ -2,7 +2,6 @@
 
 use std::{
     cell::{Cell, RefCell},
-    sync::{Mutex, MutexGuard},
     thread,
     time::{Duration, SystemTime},
 };
@@ -15,6 +14,7 @@ use axolotl_common::{
     registry_api::{ArchiveProgress, VerifiedBlock},
 };
 use axolotl_service::duty_cycle::DutyCycle;
+use parking_lot::Mutex;
 
 use super::session::Session;
 
@@ -80,13 +80,9 @@ struct Known {
 }
 
 impl Findings {
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().expect("no holder panics")
-    }
-
     /// Returns whether there was room for it.
     pub(super) fn add(&self, finding: Finding) -> bool {
-        let pending = &mut self.lock().pending;
+        let pending = &mut self.0.lock().pending;
         if let Some(known) = pending
             .iter_mut()
             .find(|known| known.finding.damage == finding.damage)
@@ -109,11 +105,12 @@ impl Findings {
     }
 
     pub(super) fn pending(&self) -> Vec<Pending> {
-        self.lock().pending.clone()
+        self.0.lock().pending.clone()
     }
 
     pub(super) fn update(&self, damage: &Damage, change: impl FnMut(&mut Pending)) {
-        self.lock()
+        self.0
+            .lock()
             .pending
             .iter_mut()
             .filter(|known| known.finding.damage == *damage)
@@ -121,14 +118,15 @@ impl Findings {
     }
 
     pub(super) fn remove(&self, damage: &Damage) {
-        self.lock()
+        self.0
+            .lock()
             .pending
             .retain(|known| known.finding.damage != *damage);
     }
 
     /// Returns whether a base is known to be intact or to be faulty; `None` if it must be read.
     pub(super) fn is_intact(&self, base: &Base) -> Option<bool> {
-        let (known, part) = (self.lock(), Damage::Base(base.clone().into()));
+        let (known, part) = (self.0.lock(), Damage::Base(base.clone().into()));
         let faults = [Damage::Unreadable(part.clone().into()), part];
         let mut pending = known.pending.iter();
         if pending.any(|one| faults.contains(&one.finding.damage)) {
@@ -138,12 +136,12 @@ impl Findings {
     }
 
     pub(super) fn note_intact(&self, base: &Base) {
-        self.lock().read_back = Some(base.id.clone());
+        self.0.lock().read_back = Some(base.id.clone());
     }
 
     /// Corrects a report. Damage is a failure while it costs the newest block, or once its repair has failed.
     pub(super) fn amend(&self, progress: &mut ArchiveProgress, url: &str) {
-        let known = self.lock();
+        let known = self.0.lock();
         progress.verified.clone_from(&known.verified);
         for one in &known.pending {
             if let Damage::Pack(pack) = &one.finding.damage {
@@ -181,7 +179,7 @@ pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration
         end,
         &mut |finding| is_complete.set(findings.add(finding) && is_complete.get()),
         || {
-            findings.lock().verified = is_complete
+            findings.0.lock().verified = is_complete
                 .get()
                 .then_some(VerifiedBlock { height: end, time });
         },
@@ -191,11 +189,11 @@ pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration
         .elapsed()
         .unwrap_or_default()
         .as_micros() as u64;
-    let next_pack = findings.lock().next_pack;
+    let next_pack = findings.0.lock().next_pack;
     let outcome = outcome.and_then(|()| {
         let from = next_pack.unwrap_or(Height(now % end.0.max(1)));
         let next = scrub.packs(from, &mut |finding| _ = findings.add(finding))?;
-        findings.lock().next_pack = Some(next.unwrap_or_default());
+        findings.0.lock().next_pack = Some(next.unwrap_or_default());
         Ok(())
     });
     if let Err(error) = &outcome {

@@ -1,9 +1,6 @@
 //! Copies the whole parts of a running chain into its archive: genesis, registry and bases.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{
@@ -22,6 +19,7 @@ use axolotl_common::{
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_service::password::Password;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{
@@ -143,7 +141,7 @@ impl Session {
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, FrontierWatch> {
-        self.watch.lock().expect("no holder panics")
+        self.watch.lock()
     }
 
     /// Reports how far the archive reaches, and returns whether that shows the site to be an old copy.
@@ -275,13 +273,13 @@ impl Session {
             return Ok(());
         }
 
-        let _alone = self.retention.lock().expect("no holder panics");
+        let _alone = self.retention.lock();
         record_packs(&self.archive, line, catalog)
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
     pub(super) fn retain(&self, line: &Timelines) {
-        let _alone = self.retention.lock().expect("no holder panics");
+        let _alone = self.retention.lock();
         if let Some(Err(error)) = self
             .options
             .keep

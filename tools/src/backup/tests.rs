@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use axolotl_common::{
     registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, BackupSource, Problem},
     registry_backup,
 };
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
@@ -104,13 +105,8 @@ impl Site {
                 let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
                 stream.read_exact(&mut body).await.unwrap();
                 let path = head.split([' ', '?']).nth(1).unwrap().to_owned();
-                let (body, length) = replies
-                    .lock()
-                    .unwrap()
-                    .get(&path)
-                    .cloned()
-                    .unwrap_or_default();
-                asked.lock().unwrap().push(path);
+                let (body, length) = replies.lock().get(&path).cloned().unwrap_or_default();
+                asked.lock().push(path);
                 let status =
                     serde_json::from_slice::<Problem>(&body).map_or(200, |problem| problem.status);
                 let head = format!(
@@ -128,7 +124,7 @@ impl Site {
     }
 
     fn reply(&self, path: &str, reply: Reply) {
-        self.replies.lock().unwrap().insert(path.to_owned(), reply);
+        self.replies.lock().insert(path.to_owned(), reply);
     }
 
     fn directory(&self) -> PathBuf {
@@ -166,7 +162,7 @@ impl Site {
     }
 
     fn reported(&self) -> String {
-        self.asked.lock().unwrap().last().unwrap().clone()
+        self.asked.lock().last().unwrap().clone()
     }
 
     /// Returns what the directory holds beside its lock, sorted.
@@ -285,7 +281,7 @@ async fn a_registry_without_a_password_or_a_socket_is_said_to_need_the_setting()
     site.reply("/backup/registry", whole(problem.as_bytes().to_vec()));
     let text = failure(site.take(0, Some(PASSWORD)).await);
     assert!(text.contains("needs BACKUP_PASSWORD_FILE"), "{text}");
-    let asked = site.asked.lock().unwrap();
+    let asked = site.asked.lock();
     assert_eq!(
         *asked,
         ["/backup/registry", "/backup/failure"],
@@ -405,7 +401,7 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
     .unwrap();
     site.reply("/backup/progress", whole(receipt));
     for (is_saved, calls) in [(false, 1), (true, 2)] {
-        site.asked.lock().unwrap().clear();
+        site.asked.lock().clear();
         let progress = ArchiveProgress {
             archived: Some(ArchivedBlock {
                 height: Height(5),
@@ -415,13 +411,13 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
             ..Default::default()
         };
         let save = async |current: Hash| {
-            assert_eq!((current, site.asked.lock().unwrap().len()), (revision, 1));
+            assert_eq!((current, site.asked.lock().len()), (revision, 1));
             anyhow::ensure!(is_saved, "the storage failed");
             anyhow::Ok(())
         };
         let reported = Box::pin(follow::report(&site.registry, progress, save)).await;
         assert_eq!(reported.is_ok(), is_saved);
-        assert_eq!(site.asked.lock().unwrap().len(), calls);
+        assert_eq!(site.asked.lock().len(), calls);
     }
 }
 

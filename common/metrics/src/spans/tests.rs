@@ -66,5 +66,5 @@ fn what_nobody_takes_is_dropped_and_counted() {
         spans.pooled(transaction);
     }
     let inner = spans.inner.as_ref().unwrap();
-    assert_eq!(lock(&inner.arrived).len(), MAX_ARRIVED);
+    assert_eq!(inner.arrived.lock().len(), MAX_ARRIVED);
 }

@@ -1,11 +1,8 @@
 //! Servers that are believed, and those that are not, over real connections.
 
-use std::{
-    net::SocketAddr,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
 use super::*;
@@ -63,12 +60,10 @@ async fn a_registry_is_believed_by_the_hash_of_its_authority_whatever_its_addres
     let server = Running::start(&authority, REGISTRY_NAME, FAR);
     let expected = Arc::new(Mutex::new(Some(hash(&Authority::new()))));
     let read = Arc::clone(&expected);
-    let trust = Trust::Registry(Arc::new(move || {
-        *read.lock().unwrap_or_else(PoisonError::into_inner)
-    }));
+    let trust = Trust::Registry(Arc::new(move || *read.lock()));
     let strange = call(&trust, "127.0.0.1", server.address).await;
     assert_eq!(strange, Err(ServerFault::OtherCa));
-    *expected.lock().unwrap() = Some(hash(&authority));
+    *expected.lock() = Some(hash(&authority));
     let believed = call(&trust, "127.0.0.1", server.address).await;
     assert_eq!(believed.as_deref(), Ok("answer"));
     let believed = call(&in_file(&authority), "127.0.0.1", server.address).await;

@@ -19,12 +19,13 @@ use std::{
     ops::RangeInclusive,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
@@ -126,7 +127,7 @@ impl Connections {
 
     /// Returns a place for a new connection from `address`; `None` when no other one gives way to it.
     pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         let anonymous = |of: &dyn Fn(&Slot) -> bool, open: &Open| {
             let slots = open.slots.values();
             slots.filter(|slot| slot.is_anonymous() && of(slot)).count()
@@ -183,26 +184,26 @@ impl Connections {
 
     /// Closes the anonymous connection that has been idle longest. Returns whether there was one.
     pub(super) fn make_room(&self) -> bool {
-        Self::close_idle(&mut self.lock(), Slot::is_anonymous)
+        Self::close_idle(&mut self.open.lock(), Slot::is_anonymous)
     }
 
     /// Closes the connection whose client has left its answer unread longest, and for at least `min`.
     /// Returns whether there was one.
     pub fn close_stalled(&self, min: Duration) -> bool {
         let waiting = |slot: &Slot| slot.unread.waiting().filter(|waiting| *waiting >= min);
-        Self::close_highest(&mut self.lock(), waiting)
+        Self::close_highest(&mut self.open.lock(), waiting)
     }
 
     /// Closes all connections. Returns how many there were.
     pub(super) fn close_all(&self) -> usize {
-        let slots = std::mem::take(&mut self.lock().slots);
+        let slots = std::mem::take(&mut self.open.lock().slots);
         slots.values().for_each(|slot| slot.evicted.cancel());
         slots.len()
     }
 
     /// Returns the number of open connections.
     pub fn len(&self) -> usize {
-        self.lock().slots.len()
+        self.open.lock().slots.len()
     }
 
     /// Returns whether no connection is open.
@@ -236,10 +237,6 @@ impl Connections {
     fn now_ms(&self) -> u64 {
         u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
-
-    fn lock(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// A connection's place in the table, given back on drop.
@@ -263,7 +260,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.connection.table.lock().slots.remove(&self.number);
+        self.connection.table.open.lock().slots.remove(&self.number);
     }
 }
 
@@ -298,20 +295,15 @@ impl Connection {
 
     /// Sets what follows when the connection has left HTTP. It keeps the connection's place, and ends with it.
     pub(super) fn continue_with(&self, session: impl Future<Output = ()> + Send + 'static) {
-        *self.session() = Some(Session(Box::pin(session)));
+        *self.slot.session.lock() = Some(Session(Box::pin(session)));
     }
 
     /// Runs what follows HTTP, if anything does.
     pub(super) async fn run_session(&self) {
-        let session = self.session().take();
+        let session = self.slot.session.lock().take();
         if let Some(Session(session)) = session {
             session.await;
         }
-    }
-
-    fn session(&self) -> MutexGuard<'_, Option<Session>> {
-        let session = self.slot.session.lock();
-        session.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns what the client leaves unread.
@@ -333,7 +325,7 @@ impl Connection {
             let other = !std::ptr::eq(slot, &*self.slot);
             (since > 0 && other).then_some(Reverse(since))
         };
-        Connections::close_highest(&mut self.table.lock(), since)
+        Connections::close_highest(&mut self.table.open.lock(), since)
     }
 }
 

@@ -1,12 +1,13 @@
 //! Clients that are silent, slow or many, over real connections.
 
-use std::{sync::Mutex, time::Instant};
+use std::time::Instant;
 
 use axum::{
     Extension,
     body::Body,
     routing::{MethodRouter, get},
 };
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufStream},
     net::TcpStream,
@@ -90,7 +91,7 @@ fn stream() -> (mpsc::Sender<&'static str>, MethodRouter) {
     let (sender, receiver) = mpsc::channel(1);
     let receiver = Arc::new(Mutex::new(Some(receiver)));
     let route = get(async move |Extension(connection): Extension<Connection>| {
-        let receiver = receiver.lock().unwrap().take().unwrap();
+        let receiver = receiver.lock().take().unwrap();
         let busy = connection.busy();
         Body::from_stream(ReceiverStream::new(receiver).map(move |text| {
             let _open = &busy;

@@ -7,11 +7,12 @@ use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     str::FromStr,
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     time::Duration,
 };
 
 use axum::http::HeaderMap;
+use parking_lot::RwLock;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
@@ -166,11 +167,7 @@ impl TokenFile {
 
     /// Compares a secret with every token, each in constant time.
     fn find<T>(&self, shown: &str, part: impl Fn(&Entry) -> T) -> Option<T> {
-        let current = self
-            .0
-            .current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.current.read();
         let mut found = None;
         for entry in &current.entries {
             if entry.secret.matches(shown) {
@@ -182,21 +179,13 @@ impl TokenFile {
 
     /// Returns the token to send to a server that has this file.
     pub fn outgoing(&self) -> Option<BearerToken> {
-        let current = self
-            .0
-            .current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.current.read();
         current.outgoing.clone()
     }
 
     /// Returns every secret that is accepted now.
     pub fn secrets(&self) -> Vec<BearerToken> {
-        let current = self
-            .0
-            .current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.current.read();
         current
             .entries
             .iter()
@@ -261,11 +250,7 @@ impl TokenFile {
             },
         };
         let metrics = &self.0.metrics;
-        let mut current = self
-            .0
-            .current
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.current.write();
         current.outgoing = list.outgoing().map(|token| token.secret.clone());
         let mut previous = std::mem::take(&mut current.entries);
         for token in list.tokens {

@@ -124,10 +124,10 @@ async fn respond(
     headers: HeaderMap,
     Json(call): Json<Value>,
 ) -> Response {
-    if ledger.lock().unwrap().hangs {
+    if ledger.lock().hangs {
         pending::<()>().await;
     }
-    let mut ledger = ledger.lock().unwrap();
+    let mut ledger = ledger.lock();
     ledger.requests.push((headers, call.clone()));
     let (id, method) = (&call["id"], call["method"].as_str().unwrap());
     if let Some((_, body)) = ledger.scripted.clone().filter(|(name, _)| *name == method) {
@@ -167,7 +167,7 @@ impl Server {
     }
 
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap()
+        self.ledger.lock()
     }
 
     /// Returns how often a method was called with this first parameter.

@@ -3,12 +3,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Instant,
 };
+
+use parking_lot::Mutex;
 
 use crate::{
     SEEDS,
@@ -52,13 +51,13 @@ pub(crate) fn run_all(default: u64, setup: impl Fn(u64) -> Setup + Sync) -> (usi
                 ..setup(*seed)
             }) {
                 Ok(outcome) => {
-                    let mut whole = whole.lock().unwrap();
+                    let mut whole = whole.lock();
                     for (what, times) in outcome.tally {
                         *whole.entry(what).or_default() += times;
                     }
                 }
                 Err(failure) => {
-                    failed.lock().unwrap().insert(*seed, failure);
+                    failed.lock().insert(*seed, failure);
                 }
             }
         }
@@ -69,7 +68,7 @@ pub(crate) fn run_all(default: u64, setup: impl Fn(u64) -> Setup + Sync) -> (usi
             scope.spawn(work);
         }
     });
-    let failed = failed.into_inner().unwrap();
+    let failed = failed.into_inner();
     if let Some((seed, (violation, trace))) = failed.first_key_value() {
         if seeds.len() == 1 {
             println!("{trace}");
@@ -84,7 +83,7 @@ pub(crate) fn run_all(default: u64, setup: impl Fn(u64) -> Setup + Sync) -> (usi
         );
     }
     println!("{}", rate(seeds.len(), started));
-    (seeds.len(), whole.into_inner().unwrap())
+    (seeds.len(), whole.into_inner())
 }
 
 /// What must happen in so many histories, so that they test something.

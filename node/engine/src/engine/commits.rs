@@ -1,11 +1,12 @@
 //! Counts committed transactions, and measures how long pending ones wait for a block.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use axolotl_common::{Height, registry_api::CommitReport};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The source of a node's [`CommitReport`]; clones share it.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +32,7 @@ impl Counts {
 
 impl CommitMeter {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records whether the pool holds executable transactions.

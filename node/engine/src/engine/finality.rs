@@ -2,11 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use axolotl_common::registry_api::Finality;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Time that is covered.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -19,7 +20,7 @@ pub struct FinalityTimes(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
 
 impl FinalityTimes {
     fn times(&self) -> MutexGuard<'_, VecDeque<(Instant, Duration)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds the time that a block needed which was committed now.

@@ -38,7 +38,7 @@ mod worker;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -372,18 +372,12 @@ impl Engine {
 
     /// Records the verdict of the task that watches this engine from outside.
     pub fn set_hung(&self, hung: bool) {
-        self.book
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .hung = hung;
+        self.book.lock().hung = hung;
     }
 
     /// Returns that verdict. While it holds, [`Self::status`] is stale.
     pub fn is_hung(&self) -> bool {
-        self.book
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .hung
+        self.book.lock().hung
     }
 
     /// Queues a consensus message from a peer.
@@ -613,7 +607,7 @@ impl Engine {
 
     /// Returns whose votes arrive at this node.
     pub fn arrivals(&self) -> Arrivals {
-        let facts = self.book.lock().unwrap_or_else(PoisonError::into_inner);
+        let facts = self.book.lock();
         facts.arrivals.clone()
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -10,6 +10,7 @@ use alloy_primitives::Bytes;
 use axolotl_chain::Chain;
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_consensus::{SignedVote, highest_votes};
+use parking_lot::Mutex;
 
 use super::PreviousRun;
 

@@ -305,7 +305,7 @@ async fn statuses_are_answered_and_follow_the_head() {
         status.highest_vote_of_you,
         Some(Bytes::from_static(b"vote"))
     );
-    *nodes[1].height.lock().unwrap() = 50;
+    *nodes[1].height.lock() = 50;
     nodes[0]
         .expect("status at height 50", |event| match event {
             NetworkEvent::StatusOf { peer, status } if status.height == Height(50) => Some(peer),
@@ -404,14 +404,14 @@ async fn change_status() -> Duration {
     for (height, nodes) in [(2, vec![&first]), (3, vec![&first, &twin])] {
         // Only nodes at one height skip exchanges.
         for node in [&hub, &first, &twin] {
-            *node.height.lock().unwrap() = height;
+            *node.height.lock() = height;
         }
         for node in &nodes {
             node.allow(&[&hub]).await;
             node.until("status", |peers| shows(peers, height)).await;
         }
         let changed = std::time::Instant::now();
-        *hub.height.lock().unwrap() = 50;
+        *hub.height.lock() = 50;
         for node in &nodes {
             node.until("change", |peers| shows(peers, 50)).await;
         }

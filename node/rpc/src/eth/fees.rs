@@ -116,7 +116,7 @@ pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
 /// The tip that recent blocks suggest.
 fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     let cached = {
-        let cache = rpc.tips.lock().unwrap_or_else(|e| e.into_inner());
+        let cache = rpc.tips.lock();
         cache.tip.filter(|_| cache.head == head.hash)
     };
     if let Some(tip) = cached {
@@ -139,7 +139,7 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     } else {
         tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(LEAST_TIP)
     };
-    let mut cache = rpc.tips.lock().unwrap_or_else(|e| e.into_inner());
+    let mut cache = rpc.tips.lock();
     *cache = TipCache {
         head: head.hash,
         tip: Some(tip),

@@ -1,11 +1,9 @@
 //! The reads of clients, as the node reports them to the registry: it adds and removes observers by them.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use axolotl_common::registry_api::ReadLoad;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::followers::protocol;
 
@@ -28,7 +26,7 @@ pub struct ReadTimes(Arc<Mutex<Window>>);
 
 impl ReadTimes {
     fn window(&self) -> MutexGuard<'_, Window> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a call, if it is a read.

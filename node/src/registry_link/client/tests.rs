@@ -1,9 +1,6 @@
 //! The client against a small registry that checks signatures and counters.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     Authorities, ChainId, ChainRef, CommitCertificate, Epoch, FrontierProofs, Hash, Height, Member,
@@ -20,6 +17,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -73,7 +71,7 @@ impl Fake {
         signature
             .verify(method.as_str(), path, body, wall_ms())
             .unwrap();
-        let mut seen = self.0.lock().unwrap();
+        let mut seen = self.0.lock();
         assert!(signature.counter > seen.counter, "counters must grow");
         seen.counter = signature.counter;
     }
@@ -103,7 +101,7 @@ async fn register(
     body: Bytes,
 ) -> Response {
     fake.check(&method, &uri, &headers, &body);
-    let mut seen = fake.0.lock().unwrap();
+    let mut seen = fake.0.lock();
     seen.registrations += 1;
     let n = seen.registrations;
     if n == 1 {
@@ -143,7 +141,7 @@ async fn heartbeat(
 ) -> Response {
     fake.check(&method, &uri, &headers, &body);
     let beat: Heartbeat = serde_json::from_slice(&body).unwrap();
-    let mut seen = fake.0.lock().unwrap();
+    let mut seen = fake.0.lock();
     seen.beats.push(beat.seq);
     if seen.beats.len() == 2 {
         // The store was lost: the node must register again.
@@ -175,7 +173,7 @@ async fn control(
     headers: HeaderMap,
 ) -> impl IntoResponse {
     fake.check(&method, &uri, &headers, b"");
-    let mut seen = fake.0.lock().unwrap();
+    let mut seen = fake.0.lock();
     seen.queries.push(uri.query().unwrap().to_owned());
     seen.streams += 1;
     let n = seen.streams;
@@ -277,7 +275,7 @@ async fn it_registers_until_the_genesis_is_known() {
     let outcome = outcome.unwrap().unwrap();
     assert_eq!(outcome.genesis.chain().id.0, 7777);
     assert_eq!(outcome.response.node_id, NodeId::numbered(1));
-    assert_eq!(fake.0.lock().unwrap().registrations, 3);
+    assert_eq!(fake.0.lock().registrations, 3);
     assert_eq!(messages.len(), 2, "{messages:?}");
     assert!(messages[1].contains("waiting for 1 more"), "{messages:?}");
 }
@@ -361,7 +359,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
         .unwrap()
         .unwrap()
         .unwrap();
-    let beats = fake.0.lock().unwrap().beats.clone();
+    let beats = fake.0.lock().beats.clone();
     assert!(beats.is_sorted() && beats.len() >= 2, "{beats:?}");
 }
 
@@ -426,16 +424,12 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
     // The second one is answered with a 404, after which the node registers and beats again.
     for wanted in [1, 3, 4, 5] {
         let reached = async {
-            while fake.0.lock().unwrap().beats.len() < wanted {
+            while fake.0.lock().beats.len() < wanted {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
         let waited = tokio::time::timeout(DEADLINE, reached).await;
-        assert!(
-            waited.is_ok(),
-            "{wanted}: {:?}",
-            fake.0.lock().unwrap().beats
-        );
+        assert!(waited.is_ok(), "{wanted}: {:?}", fake.0.lock().beats);
         prompt.notify_one();
     }
     shutdown.cancel();
@@ -455,7 +449,7 @@ async fn only_good_orders_arrive_each_once_and_numbered_durably() {
     let persist = {
         let stored = stored.clone();
         move |last: LastDirective| {
-            stored.lock().unwrap().push(last.number);
+            stored.lock().push(last.number);
             Ok(())
         }
     };
@@ -473,11 +467,11 @@ async fn only_good_orders_arrive_each_once_and_numbered_durably() {
             .unwrap();
         assert_eq!(order.number, number);
         assert!(
-            stored.lock().unwrap().contains(&number),
+            stored.lock().contains(&number),
             "handed on before it was durable"
         );
     }
-    let queries = fake.0.lock().unwrap().queries.clone();
+    let queries = fake.0.lock().queries.clone();
     assert_eq!(queries[..3], ["after=5", "after=11", "after=12"]);
     shutdown.cancel();
     tokio::time::timeout(DEADLINE, task)
@@ -536,7 +530,7 @@ async fn the_control_stream_follows_other_calls_away_from_a_paused_replica() {
     // The registry refuses the first registration, having checked its signature and token.
     let error = client.register(&request()).await.unwrap_err();
     assert!(matches!(error, CallError::Refused(_)), "{error}");
-    assert_eq!(fake.0.lock().unwrap().registrations, 1);
+    assert_eq!(fake.0.lock().registrations, 1);
     let order = tokio::time::timeout(DEADLINE, heard.recv()).await.unwrap();
     assert_eq!(order.unwrap().number, 11);
 }

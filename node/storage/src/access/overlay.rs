@@ -6,9 +6,9 @@ use std::{
     io::{self, Read, Seek, SeekFrom, Write},
     os::unix::fs::FileExt,
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tempfile::SpooledTempFile;
 
 const PAGE_BYTES: u64 = 4_096;
@@ -49,7 +49,7 @@ impl Overlay {
     }
 
     fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn len(&self) -> u64 {

@@ -7,12 +7,10 @@
 //! A mark too many costs a check, whereas a lost one makes the node claim what it lacks. So the
 //! marks are stored twice, and those of both files count. Releases up to 0.6 know only the first.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::path::{Path, PathBuf};
 
 use axolotl_common::{BlockRanges, Height};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -59,10 +57,6 @@ pub struct Marks {
     writer: Mutex<()>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Marks {
     /// Reads the marks of a log that ends at `top`, and writes both files again if they differ. If
     /// both are damaged, the scrub finds the blocks without receipts again.
@@ -91,12 +85,12 @@ impl Marks {
 
     /// Returns the height below which a certificate must be verified before it is used.
     pub fn unverified_below(&self) -> Height {
-        lock(&self.stored).unverified_below
+        self.stored.lock().unverified_below
     }
 
     /// Returns a superset of the blocks that are known to lack their receipts.
     pub fn without_receipts(&self) -> BlockRanges {
-        lock(&self.stored).without_receipts.clone()
+        self.stored.lock().without_receipts.clone()
     }
 
     /// Notes that unverified certificates are about to be written below a height.
@@ -141,12 +135,12 @@ impl Marks {
     }
 
     fn change(&self, change: impl FnOnce(&mut Stored)) -> Result<(), FileError> {
-        let _writer = lock(&self.writer);
-        let mut next = lock(&self.stored).clone();
+        let _writer = self.writer.lock();
+        let mut next = self.stored.lock().clone();
         change(&mut next);
-        if next != *lock(&self.stored) {
+        if next != *self.stored.lock() {
             self.write(&next)?;
-            *lock(&self.stored) = next;
+            *self.stored.lock() = next;
         }
         Ok(())
     }

@@ -89,10 +89,10 @@ fn a_checkpoint_never_stands_above_records_that_a_power_failure_takes() {
     log.sync().unwrap();
     // An older block, which nobody publishes.
     append(&log, 1, true);
-    let before = log.lock().durable();
+    let before = log.log.lock().durable();
     assert!(before < log.end());
     log.sync_index().unwrap();
-    let after = log.lock().durable();
+    let after = log.log.lock().durable();
     assert_eq!(after, log.end());
 }
 

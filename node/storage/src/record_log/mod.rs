@@ -29,11 +29,13 @@ use std::{
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
+
+use parking_lot::RwLock;
 
 use super::{
     access::{Access, DataFile},
@@ -357,7 +359,7 @@ impl RecordLog {
         }
         for segment in &old {
             fs::remove_file(&segment.path).at("remove", &segment.path)?;
-            let mut segments = write_lock(&self.reader.segments);
+            let mut segments = self.reader.segments.write();
             segments.remove(&segment.base);
         }
         Ok(sync_dir(&self.dir)?)
@@ -396,7 +398,7 @@ impl RecordLog {
                 .clone()
                 .filter(|_| access == Access::ReadOnly),
         });
-        let mut segments = write_lock(&self.reader.segments);
+        let mut segments = self.reader.segments.write();
         segments.insert(closed.base, closed);
         segments.insert(segment.base, Arc::clone(&segment));
         drop(segments);
@@ -436,8 +438,4 @@ impl RecordLog {
         self.refused = Some(Arc::clone(&error));
         LogError::Write(error)
     }
-}
-
-fn write_lock<T>(lock: &RwLock<T>) -> std::sync::RwLockWriteGuard<'_, T> {
-    lock.write().unwrap_or_else(PoisonError::into_inner)
 }

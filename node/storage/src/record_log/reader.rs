@@ -3,8 +3,10 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
+
+use parking_lot::RwLock;
 
 use super::{
     LogError, LogOptions, Record, Stretch,
@@ -36,12 +38,12 @@ impl LogReader {
     }
 
     pub(super) fn snapshot(&self) -> Vec<Arc<Segment>> {
-        let segments = self.segments.read().unwrap_or_else(PoisonError::into_inner);
+        let segments = self.segments.read();
         segments.values().cloned().collect()
     }
 
     fn segment_of(&self, position: u64) -> Option<Arc<Segment>> {
-        let segments = self.segments.read().unwrap_or_else(PoisonError::into_inner);
+        let segments = self.segments.read();
         let (_, segment) = segments.range(..=position).next_back()?;
         (position < segment.end()).then(|| Arc::clone(segment))
     }
@@ -69,7 +71,7 @@ impl LogReader {
 
     /// Positions of the segments' first bytes, and of the end of the log.
     pub fn bounds(&self) -> (Vec<u64>, u64) {
-        let segments = self.segments.read().unwrap_or_else(PoisonError::into_inner);
+        let segments = self.segments.read();
         let end = segments.values().next_back().map_or(0, |s| s.end());
         (segments.keys().copied().collect(), end)
     }

@@ -66,7 +66,7 @@ fn the_oldest_are_forgotten() {
     }
     let is_known = |tx: &Tx| pool.decoded.get(&tx.hash()).is_some();
     assert!(!is_known(&txs[0]) && is_known(&txs[29]));
-    let newest = pool.decoded.lock();
+    let newest = pool.decoded.newest.lock();
     let bytes: usize = newest.by_hash.values().map(size_of).sum();
     assert!(bytes <= DECODED_BYTES, "{bytes}");
     assert_eq!(newest.bytes, bytes);

@@ -38,13 +38,14 @@ use std::{
     collections::HashSet,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use alloy_primitives::Bytes;
 use axolotl_common::ChainId;
 use axolotl_ledger::{Transaction, Tx};
+use parking_lot::{Condvar, Mutex};
 
 use self::{format::Entry, writer::Writer};
 use super::{
@@ -167,7 +168,7 @@ struct Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.lock().closing = true;
+        self.shared.state.lock().closing = true;
         self.shared.wake_writer.notify_all();
     }
 }
@@ -203,29 +204,23 @@ struct State {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Blocks the journal's thread until something is due; returns `false` when the last handle is dropped and nothing
     /// is left.
     fn wait_for_work(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             let now = Instant::now();
-            state = match state.due_at(now) {
+            match state.due_at(now) {
                 Some(at) if at <= now => return true,
                 Some(at) => {
-                    let woken = self.wake_writer.wait_timeout(state, at - now);
-                    woken.unwrap_or_else(PoisonError::into_inner).0
+                    self.wake_writer.wait_until(&mut state, at);
                 }
                 None if state.closing => return false,
                 None => {
                     state.write_at = None;
-                    let woken = self.wake_writer.wait(state);
-                    woken.unwrap_or_else(PoisonError::into_inner)
+                    self.wake_writer.wait(&mut state);
                 }
-            };
+            }
         }
     }
 }
@@ -278,7 +273,7 @@ impl Journal {
     ) -> (Self, Recovered) {
         let recovered = recover(path, chain, limits, file_bytes_max(limits, &options));
         {
-            let mut pool = super::best::lock(pool);
+            let mut pool = pool.lock();
             for noted in &recovered.interrupted {
                 pool.restore_interrupted(*noted);
             }
@@ -313,13 +308,13 @@ impl Journal {
             .name("pool-journal".into())
             .spawn(move || {
                 while waiting.wait_for_work() {
-                    let mut writer = writing.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut writer = writing.lock();
                     writer.write_due();
                 }
             });
         if let Err(error) = started {
             tracing::error!(%error, "cannot start the journal thread; rejecting client transactions");
-            shared.lock().failure = Some(JournalFailure::file("start its thread")(error));
+            shared.state.lock().failure = Some(JournalFailure::file("start its thread")(error));
         }
         let handle = Handle {
             shared,
@@ -335,7 +330,7 @@ impl Journal {
     /// Queues an entry that is written after `delay` at the latest; never blocks.
     fn push(&self, entry: Entry, delay: Duration) {
         let shared = &self.handle.shared;
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         state.pushed += 1;
         state.pending_bytes += entry.record_bytes();
         if state.pending_bytes > shared.pending_bytes_max {
@@ -370,7 +365,7 @@ impl Journal {
     /// # Errors
     /// When the last write failed.
     pub(super) fn check(&self) -> Result<(), JournalFailure> {
-        match &self.handle.shared.lock().failure {
+        match &self.handle.shared.state.lock().failure {
             None => Ok(()),
             Some(failure) => Err(failure.clone()),
         }
@@ -382,21 +377,19 @@ impl Journal {
     /// When writing failed, or did not finish in time.
     pub(super) fn flush(&self) -> Result<(), JournalFailure> {
         let (shared, timeout) = (&self.handle.shared, self.handle.flush_timeout);
-        let goal = shared.lock().pushed;
+        let goal = shared.state.lock().pushed;
         // To wake another thread, and to be woken by it, takes longer than the write.
-        if let Ok(mut writer) = self.handle.writer.try_lock() {
+        if let Some(mut writer) = self.handle.writer.try_lock() {
             writer.append_pending();
         }
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         if state.written < goal && !state.pending.is_empty() && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();
         }
-        let (state, _) = shared
+        let is_pending = |state: &mut State| state.written < goal && state.failure.is_none();
+        shared
             .written
-            .wait_timeout_while(state, timeout, |state| {
-                state.written < goal && state.failure.is_none()
-            })
-            .unwrap_or_else(PoisonError::into_inner);
+            .wait_while_for(&mut state, is_pending, timeout);
         match &state.failure {
             _ if state.written >= goal => Ok(()),
             Some(failure) => Err(failure.clone()),
@@ -407,7 +400,7 @@ impl Journal {
     /// Replaces the recovered transactions that the journal keeps in addition to those of the pool.
     pub(super) fn set_waiting(&self, left: Vec<Tx>) {
         let shared = &self.handle.shared;
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         state.waiting = left;
         if state.waiting.is_empty() {
             // Refused transactions must not return.

@@ -12,7 +12,6 @@ use super::{
 use crate::test_chain::{CHAIN_ID, Call, GWEI, spec};
 use crate::{
     Origin, Standing, TxPool, TxPoolError,
-    best::lock,
     tests::{BASE_FEE, rich, tx},
 };
 
@@ -383,7 +382,7 @@ fn the_file_stays_within_its_bound() {
     for tx in waiting
         .iter()
         .cloned()
-        .chain(lock(&pool_of(&pool)).by_arrival())
+        .chain(pool_of(&pool).lock().by_arrival())
     {
         assert!(file.entries.contains(&Entry::Transaction(tx.raw().clone())));
     }
@@ -459,7 +458,7 @@ fn a_file_that_a_client_cannot_append_to_is_written_again() {
     let (pool, _) = kept.open();
     {
         let journal = pool.journal.as_ref().unwrap();
-        let mut writer = journal.handle.writer.lock().unwrap();
+        let mut writer = journal.handle.writer.lock();
         let current = writer.current.as_mut().unwrap();
         // Opened for reading.
         current.file = std::fs::File::open(kept.path()).unwrap();
@@ -522,7 +521,7 @@ fn a_client_does_not_wait_for_a_disk_that_hangs() {
     let inner = pool_of(&pool);
     let failure = {
         // The writer needs the pool for a rewrite.
-        let held = lock(&inner);
+        let held = inner.lock();
         let journal = pool.journal.as_ref().unwrap();
         journal.push_transaction(&cheap(1, 0));
         let failure = journal.flush();

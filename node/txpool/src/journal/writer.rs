@@ -5,17 +5,18 @@ use std::{
     io::Write,
     os::unix::fs::OpenOptionsExt,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Instant,
 };
 
 use axolotl_common::crypto::random_bytes;
+use parking_lot::Mutex;
 
 use super::{
     JournalFailure, JournalOptions, Shared, beside,
     format::{self, Entry, Salt},
 };
-use crate::{best::lock, counters::PoolCounters, pool::Pool, queue::size_of};
+use crate::{counters::PoolCounters, pool::Pool, queue::size_of};
 
 /// Bytes that are gathered before they are written while a file is rewritten.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -60,7 +61,7 @@ impl Writer {
 
     /// Writes what is due, on the journal's own thread.
     pub(super) fn write_due(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         let now = Instant::now();
         if state.due_at(now).is_none_or(|at| at > now) {
             return; // a client was first
@@ -80,7 +81,7 @@ impl Writer {
     /// Appends the pending entries, unless the file is to be written again as a whole: that takes longer, and is for
     /// the journal's own thread.
     pub(super) fn append_pending(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         if state.rewrite || state.pending.is_empty() {
             return;
         }
@@ -111,7 +112,7 @@ impl Writer {
         self.buffer.shrink_to(CHUNK_BYTES);
         let bytes = current.bytes;
         if bytes > self.options.floor_bytes && bytes > self.bytes_allowed() {
-            self.shared.lock().rewrite = true;
+            self.shared.state.lock().rewrite = true;
             self.shared.wake_writer.notify_one();
         }
         self.count();
@@ -121,8 +122,8 @@ impl Writer {
     /// Twice the live bytes, and the floor: the pool's count of a transaction is more than twice its
     /// record.
     fn bytes_allowed(&self) -> usize {
-        let waiting: usize = self.shared.lock().waiting.iter().map(size_of).sum();
-        let pool = lock(&self.pool);
+        let waiting: usize = self.shared.state.lock().waiting.iter().map(size_of).sum();
+        let pool = self.pool.lock();
         let interrupted = pool.interrupted_count() * format::INTERRUPTED_RECORD_BYTES;
         pool.stats().bytes + waiting + 2 * interrupted + self.options.floor_bytes
     }
@@ -153,9 +154,9 @@ impl Writer {
             .mode(0o600)
             .open(temporary)
             .map_err(JournalFailure::file("create it"))?;
-        let waiting = self.shared.lock().waiting.clone();
+        let waiting = self.shared.state.lock().waiting.clone();
         let (pooled, interrupted) = {
-            let pool = lock(&self.pool);
+            let pool = self.pool.lock();
             (pool.by_arrival(), pool.interrupted())
         };
         let interrupted = interrupted.into_iter().map(Entry::Interrupted);
@@ -181,7 +182,7 @@ impl Writer {
     }
 
     fn succeeded(&self, written: u64) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         state.written = written;
         state.retry_at = None;
         if state.failure.take().is_some() {
@@ -194,7 +195,7 @@ impl Writer {
     fn failed(&mut self, failure: JournalFailure) {
         self.current = None;
         self.counters.journal_failures.inc();
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         if state.failure.is_none() {
             tracing::error!(
                 path = %self.path.display(), %failure,

@@ -66,7 +66,7 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
         let Some(limit) = inner.options.limits.memory else {
             return;
         };
-        let children: Vec<Watched> = ProcessRuntime(inner).watched().values().cloned().collect();
+        let children: Vec<Watched> = inner.watched.lock().values().cloned().collect();
         for child in children {
             let RuntimeInfo::Process { pid } = child.instance.info else {
                 continue;

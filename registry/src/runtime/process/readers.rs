@@ -1,15 +1,10 @@
 //! Readers of the data of stopped nodes, as child processes.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    path::Path,
-    process::Stdio,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fs, io, path::Path, process::Stdio};
 
 use axolotl_common::NodeId;
 use axolotl_service::log_files;
+use parking_lot::Mutex;
 use tokio::process::{Child, Command};
 
 use crate::runtime::{ReaderSpec, RuntimeFault};
@@ -27,7 +22,7 @@ impl Readers {
         home: &Path,
         registry_url: &str,
     ) -> Result<(), RuntimeFault> {
-        let mut children = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut children = self.0.lock();
         children.retain(|_, child| matches!(child.try_wait(), Ok(None)));
         if children.contains_key(&spec.node) {
             return Ok(());
@@ -59,9 +54,6 @@ impl Readers {
 
     /// Kills the reader of a node's data, if it still runs.
     pub(super) fn remove(&self, node: &NodeId) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(node);
+        self.0.lock().remove(node);
     }
 }

@@ -7,10 +7,10 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use axolotl_storage::files::create_private_dir;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::remove_if_there;
@@ -45,7 +45,7 @@ impl ReleaseCopies {
 
     /// Brings the copy of a release up to date. A failure is only logged, because the original still works.
     pub(super) fn keep(&self, release: &Path) {
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed.lock();
         match self.refresh(release) {
             Ok(()) => {
                 failed.remove(release);
@@ -60,7 +60,7 @@ impl ReleaseCopies {
 
     /// Deletes the oldest copies, but never that of `current`.
     pub(super) fn prune(&self, current: Option<&Path>) {
-        let _guard = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.failed.lock();
         let current = current.map(|release| self.dir_of(release));
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let mut others: Vec<_> = entries

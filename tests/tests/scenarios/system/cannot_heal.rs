@@ -5,7 +5,7 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::symlink,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use axolotl_tests::{
     Cluster, Load, Options, Timers, binaries, cluster::START, membership, monitoring::Monitoring,
     posts, wait,
 };
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::tmpfs::Tmpfs;
@@ -57,10 +58,7 @@ async fn a_missing_program_a_full_disk_and_lost_data_raise_alerts() -> anyhow::R
     let posted = Arc::new(Mutex::new(Vec::<Value>::new()));
     let inbox = Arc::clone(&posted);
     let webhook = posts::receive(move |alert| {
-        inbox
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(alert.clone());
+        inbox.lock().push(alert.clone());
         Ok(())
     });
     let mut cluster = Cluster::prepare(Options {
@@ -108,7 +106,7 @@ async fn a_missing_program_a_full_disk_and_lost_data_raise_alerts() -> anyhow::R
     .await?;
     // The webhook's delay leaves time for several restarts to fail.
     wait::until("the webhook", START, async || {
-        let posted = posted.lock().unwrap_or_else(PoisonError::into_inner);
+        let posted = posted.lock();
         let is_it =
             |alert: &Value| alert["code"] == "cannot_heal" && alert["severity"] == "critical";
         ensure!(posted.iter().any(is_it), "{posted:?}");

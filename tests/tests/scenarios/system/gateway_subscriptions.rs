@@ -3,7 +3,7 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use crate::open_files::raise_open_files;
@@ -13,6 +13,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 use futures::{SinkExt, StreamExt};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_tungstenite::{connect_async, tungstenite::Message};
 
@@ -73,7 +74,7 @@ async fn subscribe(gateway: &JsonRpc) -> anyhow::Result<(Seen, Seen)> {
                 true => &logs,
                 false => &heads,
             };
-            let mut list = list.lock().expect("no reader panics");
+            let mut list = list.lock();
             list.push(params["result"].clone());
         }
     });
@@ -99,7 +100,7 @@ async fn a_subscriber_gets_everything_once_while_each_node_is_killed() -> anyhow
     let expected = gateway.call("eth_getLogs", range).await?;
     let count = expected.as_array().context("no list")?.len();
     ensure!(count == 4 * SENT, "{count} logs: {expected}");
-    let copy = |seen: &Seen| seen.lock().expect("no reader panics").clone();
+    let copy = |seen: &Seen| seen.lock().clone();
     wait::until("the last events", START, async || {
         let (heads, logs) = (copy(&heads), copy(&logs));
         let is_last = |head: &Value| head["number"] == format!("{last:#x}");

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     process::Command,
-    sync::PoisonError,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -182,7 +181,7 @@ async fn three_go_on_and_show_a_proposer_that_lies() -> anyhow::Result<()> {
     for node in &nodes {
         let url = format!("http://127.0.0.1:{}/status", node.http);
         wait::until(&format!("the liar at {url}"), SHOWN, async || {
-            let lies = lies.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let lies = lies.lock().clone();
             ensure!(!lying.is_finished(), "the liar has ended");
             let status = cluster.own_status_at(&url).await?;
             let mut reports = status.proposal_faults.iter();
@@ -223,9 +222,6 @@ async fn three_go_on_and_show_a_proposer_that_lies() -> anyhow::Result<()> {
         println!("{}: {kb} kB at most", node.data.display());
         ensure!(kb < MEMORY_KB, "{} took {kb} kB", node.data.display());
     }
-    println!(
-        "lies {:?}",
-        lies.lock().unwrap_or_else(PoisonError::into_inner)
-    );
+    println!("lies {:?}", lies.lock());
     cluster.finish().await
 }

@@ -9,7 +9,6 @@ use std::{
     collections::VecDeque,
     iter,
     ops::RangeInclusive,
-    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -18,6 +17,7 @@ use anyhow::Context;
 use axolotl_client::{options::check_url, output};
 use axolotl_service::bearer::BearerToken;
 use indicatif::ProgressBar;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
@@ -190,29 +190,25 @@ impl OldNode {
     /// Returns the outcomes of as many of the first calls as the node takes in a batch; none if it takes no batch now.
     fn send_batch(&self, method: &str, params: &[Value]) -> Vec<Outcome> {
         loop {
-            let calls = self.batch_size().get().min(params.len());
+            let calls = self.batch_size.lock().get().min(params.len());
             if calls < 2 {
-                self.batch_size().note_success();
+                self.batch_size.lock().note_success();
                 return Vec::new();
             }
             let batch = self.transport.batch(method, &params[..calls]);
             // Besu's error for a long batch has the code of a rate limit, so waiting is left to single calls.
             let Ok(outcomes) = self.runtime.block_on(batch) else {
-                self.batch_size().shrink_below(calls);
+                self.batch_size.lock().shrink_below(calls);
                 continue;
             };
             let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
             if errors.any(|error| error.is_overload() || error.is_rate_limit()) {
-                self.batch_size().shrink_below(calls);
+                self.batch_size.lock().shrink_below(calls);
             } else {
-                self.batch_size().note_success();
+                self.batch_size.lock().note_success();
             }
             return outcomes;
         }
-    }
-
-    fn batch_size(&self) -> MutexGuard<'_, PageSize> {
-        self.batch_size.lock().expect("no holder panics")
     }
 
     pub(super) fn height(&self) -> anyhow::Result<u64> {

@@ -3,11 +3,9 @@
 //! A connection with subscriptions never makes room for another one, so a client that opens them without end would keep all
 //! others out: one address leaves some places to others.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
+
+use parking_lot::Mutex;
 
 /// The places, of which each connection takes one.
 #[derive(Debug)]
@@ -31,13 +29,9 @@ impl SocketPlaces {
         Arc::new(Self { total, taken })
     }
 
-    fn taken(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes a place for a client; `None` when there is none for its address.
     pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<SocketPlace> {
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         let here = taken.get(&address).copied().unwrap_or_default();
         // As many as an address may have of the connections. Clients behind one proxy share them.
         let most_here = self.total - self.total / 8;
@@ -52,7 +46,7 @@ impl SocketPlaces {
 
 impl Drop for SocketPlace {
     fn drop(&mut self) {
-        let mut taken = self.places.taken();
+        let mut taken = self.places.taken.lock();
         if let Some(here) = taken.get_mut(&self.address) {
             *here -= 1;
             if *here == 0 {
@@ -77,6 +71,6 @@ mod tests {
         held.pop();
         assert!(places.take(honest).is_some(), "a place is free again");
         drop((held, others));
-        assert!(places.taken().is_empty());
+        assert!(places.taken.lock().is_empty());
     }
 }

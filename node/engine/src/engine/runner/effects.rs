@@ -1,7 +1,7 @@
 //! Effects of the validator, performed strictly in order.
 
 use std::{
-    sync::{Arc, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -282,8 +282,6 @@ impl Runner {
 
     /// Updates the data for the status exchange.
     pub(super) fn facts<T>(&self, change: impl FnOnce(&mut StatusFacts) -> T) {
-        drop(change(
-            &mut self.book.lock().unwrap_or_else(PoisonError::into_inner),
-        ));
+        drop(change(&mut self.book.lock()));
     }
 }

@@ -1,13 +1,12 @@
 //! Sync over real networks, with certificates that are checked.
 
-use std::sync::Mutex;
-
 use alloy_primitives::Bytes;
 use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, KeyPair, Member,
     NodeId, QuorumRule, Round, ValidatorSet, VolumeId, VoteKind, certificate::vote_sign_bytes,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvent, PeerStatus};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
@@ -82,11 +81,11 @@ impl Store {
 
 impl Applier for Store {
     fn tip_height(&self) -> Height {
-        Height(self.blocks.lock().unwrap().len() as u64)
+        Height(self.blocks.lock().len() as u64)
     }
 
     fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
-        let mut chain_blocks = self.blocks.lock().unwrap();
+        let mut chain_blocks = self.blocks.lock();
         for block in blocks {
             let tip = Height(chain_blocks.len() as u64);
             let certificate = block.proof.certificate().expect("none is adopted");
@@ -114,7 +113,7 @@ impl Applier for Store {
 
 impl BlockSource for Store {
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
-        let blocks = self.blocks.lock().unwrap();
+        let blocks = self.blocks.lock();
         let (mut answer, mut size) = (Vec::new(), 0);
         for block in blocks.iter().skip(first.0 as usize - 1).take(count) {
             size += block.block.len();
@@ -253,7 +252,7 @@ async fn an_empty_node_fetches_a_long_chain_quickly() {
     empty.reaches(LENGTH).await;
     let rate = LENGTH as f64 / begin.elapsed().as_secs_f64();
     println!("{rate:.0} blocks/s, three signatures checked per block");
-    assert_eq!(*empty.store.blocks.lock().unwrap(), chain);
+    assert_eq!(*empty.store.blocks.lock(), chain);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -319,7 +318,7 @@ async fn a_forger_is_cut_off_and_the_honest_chain_is_reached() {
     assert!(cut, "{:#?}", empty.network.peers());
     connect(&[&honest, &forger, &empty]).await;
     empty.reaches(1_000).await;
-    assert_eq!(*empty.store.blocks.lock().unwrap(), chain);
+    assert_eq!(*empty.store.blocks.lock(), chain);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@
 use std::{
     io,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -30,6 +30,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +62,7 @@ pub(super) struct Network(Arc<Mutex<Conditions>>);
 
 impl Network {
     pub(super) fn conditions(&self) -> MutexGuard<'_, Conditions> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock()
     }
 }
 
@@ -198,7 +199,7 @@ impl Replica {
 
     /// Applies the events that are due, in order. A block brings all gossip before it.
     fn receive(&self, events: &[Event], is_lagging: bool) -> anyhow::Result<()> {
-        let mut received = self.received.lock().expect("no holder panics");
+        let mut received = self.received.lock();
         let due = events.iter().rposition(|event| match event {
             Event::Transaction(_, at) => at.elapsed() >= GOSSIP_DELAY,
             Event::Block(_) => true,

@@ -5,7 +5,7 @@ mod proxy;
 use std::{
     fs,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -22,6 +22,7 @@ use axolotl_tests::{
     s3::{KEY_IDS, S3Server},
     wait,
 };
+use parking_lot::Mutex;
 
 use self::proxy::{Fault, MESSAGE, Proxy};
 use super::{
@@ -119,7 +120,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         file: shell.path("s3.env"),
     }));
     let (proxy, shared) = (Proxy::start(&s3).await?, Arc::clone(&weather));
-    proxy.set(move |head| shared.lock().unwrap().fault(head));
+    proxy.set(move |head| shared.lock().fault(head));
     let url = &proxy.url;
 
     let gateway = shell
@@ -136,7 +137,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     let backup = format!("backup {url} {SECRETS}");
     let mut command = shell.command(&backup)?.spawn()?;
     wait::until("a stalled pack", COMMAND, async || {
-        let script = weather.lock().unwrap().script.clone();
+        let script = weather.lock().script.clone();
         ensure!(script.iter().all(|(_, part, _)| *part != "/packs/"));
         Ok(())
     })
@@ -148,7 +149,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     let expected = history(&gateway, shell.archived(last).await?).await?;
     lose_site(&shell).await?;
 
-    weather.lock().unwrap().script.extend([
+    weather.lock().script.extend([
         ("GET", ".snapshot.age", Fault::Stall),
         ("GET", "range: bytes=", EXPIRED),
         ("GET", "range: bytes=", Fault::Reset),
@@ -197,7 +198,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     .await?;
     old.check(&gateway).await?;
     newer.check(&gateway).await?;
-    let unused = weather.lock().unwrap().script.clone();
+    let unused = weather.lock().script.clone();
     ensure!(unused.is_empty(), "no request met {unused:?}");
     shell.run("down").await?;
     shell.0.finish().await

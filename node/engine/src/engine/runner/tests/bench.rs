@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -29,6 +29,7 @@ use axolotl_ledger::ChainSpec;
 use axolotl_network::{Network, NetworkConfig, NetworkEvent, PeerStatus};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{TxPool, TxPoolLimits};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -172,7 +173,7 @@ impl Bench {
                 agent: "axolotl/test".to_owned(),
             },
             Arc::new(move |peer: &PublicKey| {
-                let (head, facts) = (shown.head(), facts.lock().unwrap());
+                let (head, facts) = (shown.head(), facts.lock());
                 PeerStatus {
                     chain: shown.spec().chain,
                     height: head.height(),
@@ -197,7 +198,7 @@ impl Bench {
             while let Some(event) = incoming.recv().await {
                 match event {
                     NetworkEvent::LockedWanted { reply, .. } => {
-                        reply.send_items(gives.lock().unwrap().clone());
+                        reply.send_items(gives.lock().clone());
                     }
                     event => drop(sender.send(event).await),
                 }
@@ -269,7 +270,7 @@ impl Bench {
     }
 
     pub(super) fn book(&self) -> MutexGuard<'_, StatusFacts> {
-        self.book.lock().unwrap()
+        self.book.lock()
     }
 
     pub(super) async fn input(&mut self, input: Input) {
@@ -489,7 +490,7 @@ impl Bench {
 
     /// Sets the answer to peers that request a block that is not final.
     pub(super) fn give_locked(&self, bytes: Bytes) {
-        *self.given.lock().unwrap() = Some(bytes);
+        *self.given.lock() = Some(bytes);
     }
 
     /// The two nodes let each other in and are connected.

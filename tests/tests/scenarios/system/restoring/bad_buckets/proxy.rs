@@ -1,12 +1,10 @@
 //! A proxy in front of the S3 server, which injects faults and plays other servers' rules. One request per connection.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_tests::s3::{BUCKET, S3Server};
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -56,7 +54,7 @@ impl Proxy {
     }
 
     pub(super) fn set(&self, rule: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
-        *self.rule.lock().expect("no rule panics") = Box::new(rule);
+        *self.rule.lock() = Box::new(rule);
     }
 }
 
@@ -76,7 +74,7 @@ async fn serve(client: TcpStream, port: u16, rule: Arc<Mutex<Rule>>) -> anyhow::
         .find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(Ok(0), str::parse)?];
     client.read_exact(&mut body).await?;
-    let fault = rule.lock().expect("no rule panics")(&head);
+    let fault = rule.lock()(&head);
     if let Some(fault) = fault {
         println!(
             "{fault:?}: {}",

@@ -3,11 +3,7 @@
 //! Accounts 0 (empty) and 1 are in the genesis, 3 is the miner, 6 gets a withdrawal, 9 the block reward, and 12 mined an uncle.
 //! Each other account `n` is written by the one transaction of block `10 n`.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{collections::BTreeMap, fs, sync::Arc};
 
 use alloy_primitives::{Address, B256, U64, U256, keccak256};
 use axum::{
@@ -19,6 +15,7 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Parser;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
@@ -318,7 +315,7 @@ impl Node {
 }
 
 async fn serve(State(node): State<Arc<Mutex<Node>>>, Json(call): Json<Value>) -> Response {
-    let mut node = node.lock().unwrap();
+    let mut node = node.lock();
     if call["method"] == "debug_accountRange"
         && let Some(status) = node.statuses.pop()
     {
@@ -405,7 +402,7 @@ impl Site {
     }
 
     pub(in crate::import) fn node(&self) -> MutexGuard<'_, Node> {
-        self.node.lock().unwrap()
+        self.node.lock()
     }
 
     pub(in crate::import) fn path(&self, name: &str) -> String {
