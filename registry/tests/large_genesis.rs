@@ -8,10 +8,10 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument, MAX_TEMPLATE_BYTES, dev_genesis},
     registry_api::RegisterResponse,
 };
+use axolotl_large_genesis::GenesisSummary;
 use axolotl_registry::{authority::write_key, http::MAX_EVENT_STREAMS};
 use axolotl_registry_server::adopt::Credentials;
 use axolotl_registry_server::adopt::adopt;
-use axolotl_storage::genesis_file::GenesisSummary;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_get_the_accounts_from_a_file() {

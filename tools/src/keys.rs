@@ -9,11 +9,11 @@ use std::{
 use anyhow::{Context, bail};
 use axolotl_client::{options::OutputArgs, output, password::PasswordArgs, table};
 use axolotl_common::{NodeId, key_file};
+use axolotl_files::write_atomic;
 use axolotl_service::{password::of_keys, user_file};
 use axolotl_storage::{
     DataDir,
     data_dir::{CONFLICT_RECORD, VolumeIdentity},
-    files::write_atomic,
 };
 use clap::{Args, Subcommand};
 use serde_json::json;

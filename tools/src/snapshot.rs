@@ -33,12 +33,12 @@ use axolotl_client::{
 };
 use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
+use axolotl_files::{At, FileError, sync_dir};
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_settings::Sources;
 use axolotl_storage::{
     Access, DataDir,
     data_dir::VolumeIdentity,
-    files::{At, FileError, sync_dir},
     genesis_file::{GenesisHead, read_genesis},
 };
 use clap::{Args, Subcommand};

@@ -21,6 +21,7 @@ use std::{
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Epoch, Height, PublicKey};
+use axolotl_files::{At, remove_if_there, sync_dir};
 use axolotl_ledger::{
     Block, Receipt, failures,
     snapshot::{Download, Part, PartCheck, PartError, PartRequest, Progress, VerifiedPart},
@@ -28,7 +29,6 @@ use axolotl_ledger::{
 use axolotl_storage::{
     Access,
     block_log::BlockLogError,
-    files::{At, remove_if_there, sync_dir},
     state_store::{LogTerm, Pending, StateStore},
 };
 use borsh::{BorshDeserialize, BorshSerialize};

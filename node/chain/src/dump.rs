@@ -21,11 +21,9 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_common::Height;
+use axolotl_files::{FileError, hint};
 use axolotl_ledger::{ExecutionError, StateError};
-use axolotl_storage::{
-    files::{FileError, hint},
-    state_store::StoreError,
-};
+use axolotl_storage::state_store::StoreError;
 
 use crate::{Chain, Replay, StorageError};
 

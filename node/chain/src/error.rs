@@ -4,10 +4,10 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use alloy_primitives::B256;
 use axolotl_common::{Height, certificate::CertificateError};
+use axolotl_files::FileError;
 use axolotl_ledger::{BlockError, InvalidBlock, StateError, UnknownFork};
 use axolotl_storage::{
     block_log::{BlockLogError, RecordFault},
-    files::FileError,
     genesis_file::GenesisFileError,
     record_log::LogError,
     state_store::{DamagedBlock, StoreError},

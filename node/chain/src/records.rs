@@ -22,11 +22,9 @@ use axolotl_common::{
     Epoch, EpochRecord, Height, SignedRecord, legacy, membership::MAX_RECORD_BYTES,
     recovery::Ballot,
 };
+use axolotl_files::{At, FileError, read_if_there, remove_if_there, write_atomic};
 use axolotl_ledger::block::MAX_ENCODED_BYTES;
-use axolotl_storage::{
-    Access,
-    files::{At, FileError, read_if_there, remove_if_there, write_atomic},
-};
+use axolotl_storage::Access;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{StorageError, error::FatalFault, recovery::Staged};

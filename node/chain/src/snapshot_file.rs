@@ -27,11 +27,11 @@ use std::{
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Height, SignedRecord};
+use axolotl_files::hint;
 use axolotl_ledger::{
     ChainSpec, read_header,
     snapshot::{Part, PartError, PartRequest, Progress},
 };
-use axolotl_storage::files::hint;
 
 use self::{
     check::{EpochCheck, Proven},

@@ -7,11 +7,11 @@ use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, TrustedBlock};
 use axolotl_common::{Hash, NodeId, PublicKey, genesis::GenesisDocument, limits::check_time};
 use axolotl_engine::sync::SyncMode;
+use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
 use axolotl_settings::Faults;
 use axolotl_storage::{
     DataDir,
-    files::remove_if_there,
     genesis_file::{GenesisFileError, GenesisHead, read_genesis, read_new_genesis},
 };
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};

@@ -8,7 +8,6 @@ use axolotl_common::{
 use axolotl_engine::transactions::Transactions;
 use axolotl_ledger::Tx;
 use axolotl_rpc::{NodeHandle, Upstream};
-use axolotl_storage::genesis_file::GenesisSummary;
 
 use crate::{follow::Forwarding, node::Node, registry_link::ObeyedAuthority};
 
@@ -62,7 +61,7 @@ impl NodeHandle for RpcNode {
     }
 
     fn genesis_summary(&self) -> Option<Vec<u8>> {
-        let summary = GenesisSummary::of(&self.node.data.genesis_head().ok()??)?;
+        let summary = self.node.data.genesis_head().ok()??.summary()?;
         serde_json::to_vec(&summary).ok()
     }
 

@@ -10,13 +10,13 @@ use std::{
 use axolotl_chain::{EpochSurvey, RawBlock, ServedBlock};
 use axolotl_common::Hash;
 use axolotl_engine::sync::SyncMode;
+use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
 use axolotl_network::limits::SYNC_TIMEOUT;
 use axolotl_rpc::followers::protocol::{GenesisPart, SyncRequest};
 use axolotl_service::telemetry::LogThrottle;
 use axolotl_storage::{
     DataDir,
-    files::remove_if_there,
     genesis_file::{GenesisHead, GenesisSummary, MAX_DOCUMENT_BYTES, read_genesis},
 };
 use tokio::{

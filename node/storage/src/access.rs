@@ -14,8 +14,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use axolotl_files::{FileError, create_private_dir};
+
 use self::overlay::Overlay;
-use crate::files::{self, FileError};
 
 /// Whether writes reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl Access {
     /// # Errors
     /// When the system refuses.
     pub fn create_dir(self, dir: &Path) -> Result<(), FileError> {
-        self.change(|| files::create_private_dir(dir))
+        self.change(|| create_private_dir(dir))
     }
 
     /// Returns where the temporary files of a data directory go.

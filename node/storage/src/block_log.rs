@@ -45,10 +45,11 @@ use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptErr
 use parking_lot::Mutex;
 
 pub use self::marks::Marks;
+use axolotl_files::FileError;
+
 use self::{heights::HeightIndex, oldest::Oldest};
 use super::{
     Access,
-    files::FileError,
     record_log::{Item, LogError, LogOptions, LogReader, RecordLog, Stretch},
 };
 

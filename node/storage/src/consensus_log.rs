@@ -20,10 +20,10 @@ use axolotl_common::{
     limits::{MAX_MAX_BLOCK_BYTES, MAX_MESSAGE_OVERHEAD, RLP_HEAD_BYTES},
     membership::MAX_RECORD_BYTES,
 };
+use axolotl_files::{read_if_there, write_atomic};
 
 use super::{
     Access,
-    files::{read_if_there, write_atomic},
     record_log::{Item, LogError, LogOptions, LogReader, OpenReport, RecordLog, Records, Stretch},
 };
 

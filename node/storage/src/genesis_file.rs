@@ -15,7 +15,6 @@ mod legacy;
 pub mod meter;
 mod parse;
 pub mod staged;
-mod summary;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -27,25 +26,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use alloy_primitives::{B256, U256};
+use alloy_primitives::B256;
 use axolotl_common::{
     genesis::{GenesisDocument, GenesisError},
     text_hash::Beginning,
 };
+use axolotl_files::{At, FileError};
 use axolotl_ledger::{FieldFault, TemplateError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    files::{At, FileError},
     preimages::Preimages,
     sorter::Sorter,
     state_store::{StateStore, StoreError},
 };
 
-pub use self::{
-    summary::{GenesisSummary, SummaryFault},
-    template::{has_validators, is_large, read_large_template},
-};
+pub use axolotl_large_genesis::{Funds, GenesisSummary, SummaryFault};
+
+pub use self::template::{has_validators, is_large, read_large_template};
 
 /// Largest genesis document, bytes: some fifty million accounts.
 pub const MAX_DOCUMENT_BYTES: u64 = 4 << 30;
@@ -75,6 +73,27 @@ pub struct GenesisHead {
 }
 
 impl GenesisHead {
+    /// Returns the genesis of a summary; `stamp` is that of the file with the summary.
+    pub(crate) fn from_summary(
+        summary: &GenesisSummary,
+        stamp: Stamp,
+    ) -> Result<Self, SummaryFault> {
+        Ok(Self {
+            document: summary.check()?,
+            state_root: summary.state_root(),
+            funds: summary.funds(),
+            accounts: Some(summary.accounts().clone()),
+            stamp,
+        })
+    }
+
+    /// Returns the summary; `None` for a document that an earlier release has read, or with fields that come before
+    /// the accounts.
+    pub fn summary(&self) -> Option<GenesisSummary> {
+        let accounts = self.accounts.clone()?;
+        GenesisSummary::new(&self.document, self.state_root, self.funds, accounts)
+    }
+
     /// Returns whether the file has not changed since this was read from it.
     ///
     /// # Errors
@@ -82,17 +101,6 @@ impl GenesisHead {
     pub fn is_of(&self, path: &Path) -> Result<bool, FileError> {
         Ok(Stamp::of(path)? == self.stamp)
     }
-}
-
-/// The accounts of a genesis, in sum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Funds {
-    /// Accounts with a balance.
-    pub accounts: usize,
-    /// Sum of all balances, wei.
-    pub wei: U256,
-    /// Whether one of the accounts is a development account, whose key everybody knows.
-    pub has_dev_accounts: bool,
 }
 
 /// Size and time of the last change of a file, from which a change is noticed without reading it.

@@ -1,5 +1,5 @@
-//! The storage of a node: files, logs and the state store. This package knows nothing of execution and the rules of
-//! the chain; `axolotl-chain` combines block log and state store for the rest of the node.
+//! The storage of a node: data directory, logs and the state store. This package knows nothing of execution and the
+//! rules of the chain; `axolotl-chain` combines block log and state store for the rest of the node.
 //!
 //! | module | keeps | durable |
 //! |---|---|---|
@@ -19,7 +19,6 @@ pub mod consensus_log;
 #[cfg(test)]
 mod damage_tests;
 pub mod data_dir;
-pub mod files;
 pub mod genesis_file;
 pub mod preimages;
 pub mod record_log;

@@ -3,12 +3,10 @@
 use std::path::Path;
 
 use alloy_primitives::{Address, B256, U256};
+use axolotl_files::FileError;
 use axolotl_ledger::state::{account_key, slot_key};
 
-use crate::{
-    files::FileError,
-    sorter::{Record, Sorted, Sorter},
-};
+use crate::sorter::{Record, Sorted, Sorter};
 
 /// Takes addresses and slots in any order, and any number of times.
 #[derive(Debug)]

@@ -8,10 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    checked_file::is_plain_redb,
-    files::{At, FileError, remove_if_there, sync_dir},
-};
+use axolotl_files::{At, FileError, remove_if_there, sync_dir};
+
+use crate::checked_file::is_plain_redb;
 
 /// Why a store is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::files::{At, FileError};
+use axolotl_files::{At, FileError};
 
 /// Memory for records that are in no run yet, and then for the buffers from which the runs are read. Two sorters with their
 /// indices, and a batch of the state store, stay below 64 MiB.

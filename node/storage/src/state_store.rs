@@ -37,10 +37,11 @@ use self::{
     short_index::ShortIndex,
 };
 pub use super::checked_file::{DamagedBlock, FoundDamage};
+use axolotl_files::hint;
+
 use super::{
     Access,
     checked_file::CheckedFile,
-    files::hint,
     schema::{
         ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE,
         COMPACT_VERSION, COPY, Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META,

@@ -8,16 +8,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use axolotl_files::{At, FileError};
 use rustix::{
     fs::{FlockOperation, flock},
     io::Errno,
 };
 use serde::Serialize;
 
-use crate::{
-    files::{At, FileError},
-    state_store::{StoreError, sizes},
-};
+use crate::state_store::{StoreError, sizes};
 
 /// The unit of `st_blocks`.
 const STAT_BLOCK_BYTES: u64 = 512;

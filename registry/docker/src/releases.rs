@@ -6,7 +6,7 @@
 
 use std::{fs, io, path::PathBuf};
 
-use axolotl_storage::files::write_atomic;
+use axolotl_files::write_atomic;
 use bollard::models::ImageInspect;
 use jiff::Timestamp;
 use parking_lot::Mutex;

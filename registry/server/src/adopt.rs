@@ -19,6 +19,8 @@ use axolotl_common::{
     recovery::check_restart,
     short_form::Form,
 };
+use axolotl_files::{copy_text, write_atomic};
+use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 use axolotl_registry::{
     authority::{SecretError, load_or_make_key, read_key, replace, write_key},
     store::{self, Store},
@@ -32,13 +34,7 @@ use axolotl_registry_core::{
     },
 };
 use axolotl_service::user_file;
-use axolotl_storage::{
-    files::{copy_text, write_atomic},
-    genesis_file::{
-        GenesisSummary, is_large, read_genesis,
-        staged::{GENESIS_FILE, SUMMARY_FILE},
-    },
-};
+use axolotl_storage::genesis_file::{GenesisSummary, is_large, read_genesis};
 use serde::de::DeserializeOwned;
 
 pub use self::carry_over::{accept_loss, carry_over};
@@ -238,7 +234,7 @@ fn adopt_by(
         None
     };
     let (document, summary) = match &large {
-        Some(head) => (head.document.clone(), GenesisSummary::of(head)),
+        Some(head) => (head.document.clone(), head.summary()),
         None => {
             let text = user_file::read(genesis).with_context(|| genesis.display().to_string())?;
             GenesisSummary::or_document(text.as_bytes())

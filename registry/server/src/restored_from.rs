@@ -11,8 +11,8 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{error_chain, text::printable};
+use axolotl_files::{read_if_there, write_atomic};
 use axolotl_registry::service::{Registry, ServiceError};
-use axolotl_storage::files::{read_if_there, write_atomic};
 use tokio::{process::Command, time::sleep};
 
 use crate::config::archiver::OWN_IMAGE;

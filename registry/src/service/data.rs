@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use axolotl_storage::genesis_file::staged::{GENESIS_FILE, SUMMARY_FILE};
+use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 
 use super::{Registry, ServiceError};
 use crate::store::StoreCopy;

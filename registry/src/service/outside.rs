@@ -15,10 +15,10 @@ use axolotl_common::{
     registry_api::NodeState,
     tokens::{TokenId, TokenKey},
 };
+use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::rpc_access::TokenFile;
-use axolotl_storage::genesis_file::staged;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;

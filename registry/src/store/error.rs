@@ -2,8 +2,8 @@
 
 use std::{io, path::PathBuf};
 
+use axolotl_files::FileError;
 use axolotl_registry_core::stored::WriteRefusal;
-use axolotl_storage::files::FileError;
 
 use super::{FORMAT, migration::FIRST_FORMAT};
 use crate::{etcd::EtcdError, replica::witness::WitnessError};

@@ -400,7 +400,7 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "genesis-summary",
-        covers: &["node/storage/src/genesis_file/summary.rs"],
+        covers: &["common/large-genesis/src/summary.rs"],
         samples: samples::genesis_summary,
         recode: |bytes| {
             let summary: GenesisSummary = json::from_slice(bytes).ok()?;

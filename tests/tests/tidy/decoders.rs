@@ -203,7 +203,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "a record of the node's own with a checksum",
     ),
     (
-        "node/storage/src/genesis_file/staged.rs",
+        "common/large-genesis/src/staged.rs",
         "a record of the registry's own, which is compared with the hash of the genesis",
     ),
     (

@@ -142,9 +142,11 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 37] = [
+const PACKAGES: [(&str, &[&str]); 39] = [
     ("common", &[]),
+    ("common/files", &["userfile"]),
     ("common/jsonrpc", &["common", "service"]),
+    ("common/large-genesis", &["common", "files"]),
     ("common/metrics", &[]),
     ("common/mutants", &[]),
     ("common/service", &["metrics", "userfile"]),
@@ -159,8 +161,14 @@ const PACKAGES: [(&str, &[&str]); 37] = [
     ("node/consensus/mutants", &["common"]),
     ("node/cores", &[]),
     ("node/ledger", &["common", "cores"]),
-    ("node/storage", &["common", "ledger", "userfile"]),
-    ("node/chain", &["common", "ledger", "metrics", "storage"]),
+    (
+        "node/storage",
+        &["common", "files", "large-genesis", "ledger", "userfile"],
+    ),
+    (
+        "node/chain",
+        &["common", "files", "ledger", "metrics", "storage"],
+    ),
     ("node/txpool", &["common", "ledger", "metrics"]),
     ("node/network", &["common", "metrics"]),
     ("node/network/timer", &[]),
@@ -190,6 +198,7 @@ const PACKAGES: [(&str, &[&str]); 37] = [
             "common",
             "consensus",
             "engine",
+            "files",
             "jsonrpc",
             "ledger",
             "metrics",
@@ -210,18 +219,19 @@ const PACKAGES: [(&str, &[&str]); 37] = [
     ),
     (
         "registry/docker",
-        &["common", "registry-core", "registry-runtime", "storage"],
+        &["common", "files", "registry-core", "registry-runtime"],
     ),
     (
         "registry",
         &[
             "common",
+            "files",
+            "large-genesis",
             "metrics",
             "registry-core",
             "registry-runtime",
             "service",
             "settings",
-            "storage",
         ],
     ),
     (
@@ -229,6 +239,8 @@ const PACKAGES: [(&str, &[&str]); 37] = [
         // Its `adopt` reads genesis documents that are larger than memory.
         &[
             "common",
+            "files",
+            "large-genesis",
             "ledger",
             "registry",
             "registry-core",
@@ -241,19 +253,21 @@ const PACKAGES: [(&str, &[&str]); 37] = [
     ),
     (
         "tools/archive",
-        &["chain", "common", "ledger", "service", "storage"],
+        &["chain", "common", "files", "ledger", "service"],
     ),
     (
         "tools/client",
-        &["common", "ledger", "service", "settings", "storage"],
+        &["common", "files", "ledger", "service", "settings"],
     ),
     (
         "tools/bench",
-        &["chain", "client", "common", "ledger", "service", "storage"],
+        &[
+            "chain", "client", "common", "files", "ledger", "service", "storage",
+        ],
     ),
     (
         "tools/genesis",
-        &["client", "common", "ledger", "service", "storage"],
+        &["client", "common", "files", "ledger", "service", "storage"],
     ),
     (
         "tools",
@@ -264,8 +278,10 @@ const PACKAGES: [(&str, &[&str]); 37] = [
             "common",
             "consensus",
             "engine",
+            "files",
             "genesis",
             "jsonrpc",
+            "large-genesis",
             "ledger",
             "registry",
             "registry-core",

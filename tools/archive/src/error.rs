@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use axolotl_common::{Hash, Height};
-use axolotl_storage::files::FileError;
+use axolotl_files::FileError;
 
 use crate::{CredentialsError, SpaceError, key::KEY};
 

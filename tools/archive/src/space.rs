@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use axolotl_storage::files::{At, FileError};
+use axolotl_files::{At, FileError};
 use rustix::fs::statvfs;
 
 /// A backup leaves this part of its disk free …

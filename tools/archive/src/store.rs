@@ -13,8 +13,8 @@ use std::{
     time::Duration,
 };
 
+use axolotl_files::create_private_dir;
 use axolotl_service::backup_url::BackupUrl;
-use axolotl_storage::files::create_private_dir;
 use futures::{StreamExt, stream};
 use tokio::{runtime::Handle, task::block_in_place};
 

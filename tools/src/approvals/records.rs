@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_common::{Appointment, ChainRef, Epoch, Hash};
-use axolotl_storage::files::{create_private_dir, read_if_there, write_atomic};
+use axolotl_files::{create_private_dir, read_if_there, write_atomic};
 use clap::Args;
 
 /// Largest file with a hash or a public key.

@@ -23,9 +23,10 @@ use axolotl_common::{
     Appointment, BlockRanges, Hash, Height, KeyPair, Timelines, copies::shared_blocks, encrypted,
     registry_api::BackupSummary, registry_backup,
 };
+use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{duty_cycle::DutyCycle, password::Password};
-use axolotl_storage::{files::At, genesis_file::read_genesis};
+use axolotl_storage::genesis_file::read_genesis;
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::{Builder, Runtime},

@@ -20,10 +20,10 @@ use axolotl_client::{
     password::PasswordArgs,
 };
 use axolotl_common::{BlockRanges, Epoch, Height};
+use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Finding, Problem, Role, Sources, Values};
-use axolotl_storage::files::At;
 use clap::Args;
 use tokio::time::{Instant, sleep_until};
 

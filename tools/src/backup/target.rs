@@ -15,8 +15,8 @@ use std::{
 use anyhow::bail;
 use axolotl_archive::{SpaceError, check_space};
 use axolotl_client::output;
+use axolotl_files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
-use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 
 use rustix::fs::{Advice, fadvise};
 

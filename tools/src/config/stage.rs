@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_client::output;
+use axolotl_files::{copy_text, write_atomic};
 use axolotl_genesis::read_template;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{
@@ -18,10 +19,7 @@ use axolotl_settings::{
     marks::Input,
     saved::{PLAN_FILE, SavedSettings},
 };
-use axolotl_storage::{
-    files::{copy_text, write_atomic},
-    genesis_file::is_large,
-};
+use axolotl_storage::genesis_file::is_large;
 use clap::Args;
 
 use crate::{

@@ -19,9 +19,10 @@ use axolotl_common::{
     genesis::GenesisDocument,
     registry_api::{NodeSelfStatus, StatusResponse},
 };
+use axolotl_files::read_if_there;
 use axolotl_genesis::read_served;
 use axolotl_service::http_client::Trust;
-use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
+use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use futures::future::join_all;
 use tokio::net::TcpStream;
 

@@ -21,10 +21,10 @@ use std::{
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
+use axolotl_files::read_if_there;
 use axolotl_genesis::read_served;
-use axolotl_storage::{
-    DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there, genesis_file::staged::SUMMARY_FILE,
-};
+use axolotl_large_genesis::staged::SUMMARY_FILE;
+use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use rustix::{
     fs::{FlockOperation, flock, statvfs},
     process::geteuid,

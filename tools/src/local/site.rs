@@ -12,8 +12,8 @@ use std::{
 
 use anyhow::Context;
 use axolotl_client::output;
+use axolotl_files::{remove_if_there, write_atomic};
 use axolotl_settings::{Launcher, Plan, Role, SettingsFile, Sources};
-use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
 use super::{docker::network, home::Home};

@@ -14,11 +14,11 @@ use axolotl_chain::{
 };
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, copies::shared_blocks, registry_backup};
+use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{Role, Sources, saved::SavedSettings};
-use axolotl_storage::files::At;
 use tokio::time::Instant;
 
 use super::RestoreArgs;

@@ -10,11 +10,9 @@ use std::{
 use anyhow::ensure;
 use axolotl_chain::{Chain, GenesisState, StorageOptions};
 use axolotl_common::Height;
+use axolotl_files::{At, create_private_dir};
 use axolotl_ledger::ChainSpec;
-use axolotl_storage::{
-    files::{At, create_private_dir},
-    genesis_file::GenesisHead,
-};
+use axolotl_storage::genesis_file::GenesisHead;
 
 use super::{
     history::{self, Readable},

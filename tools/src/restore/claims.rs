@@ -11,9 +11,9 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, SignedRecord};
+use axolotl_files::{At, remove_if_there, sync_dir, write_atomic};
 use axolotl_registry::store;
 use axolotl_settings::{Role, Sources, saved::SavedSettings};
-use axolotl_storage::files::{At, remove_if_there, sync_dir, write_atomic};
 
 use super::{
     RestoreArgs,

@@ -9,14 +9,12 @@ use axolotl_common::{
     Appointment, Hash, Member, NodeId, SignedRecord, key_file,
     recovery::{RestartFault, check_restart},
 };
+use axolotl_files::{copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_server::adopt::{Credentials, adopt, adopt_outside, adopt_restart};
 use axolotl_settings::Role;
-use axolotl_storage::{
-    files::{copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic},
-    genesis_file::GenesisHead,
-};
+use axolotl_storage::genesis_file::GenesisHead;
 use serde::Serialize;
 
 use super::trees::{copy_tree, move_entries};

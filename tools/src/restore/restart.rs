@@ -9,11 +9,11 @@ use anyhow::{Context, ensure};
 use axolotl_chain::Position;
 use axolotl_client::output;
 use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
+use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
 use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_core::features::history::types::AcceptedLoss;
 use axolotl_registry_server::adopt::{accept_loss, appointment_path, carry_over, read_appointment};
 use axolotl_settings::Role;
-use axolotl_storage::files::{At, copy_text, create_private_dir, write_atomic};
 
 use super::{
     chain::Inputs,

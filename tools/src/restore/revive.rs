@@ -8,15 +8,11 @@ use axolotl_common::{
     Approval, Height,
     registry_api::{RecoverRequest, RecoveryPhase, StatusResponse},
 };
+use axolotl_files::{copy_text, create_private_dir, write_atomic};
+use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 use axolotl_registry::backup::Contents;
 use axolotl_settings::Sources;
-use axolotl_storage::{
-    files::{copy_text, create_private_dir, write_atomic},
-    genesis_file::{
-        GenesisSummary, is_large,
-        staged::{GENESIS_FILE, SUMMARY_FILE},
-    },
-};
+use axolotl_storage::genesis_file::is_large;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -125,7 +121,7 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
     };
     if is_large(&backup.genesis) {
         copy_text(&backup.genesis, &directory.join(GENESIS_FILE))?;
-        if let Some(summary) = GenesisSummary::of(&genesis_of(&backup.genesis)?.0) {
+        if let Some(summary) = genesis_of(&backup.genesis)?.0.summary() {
             write_atomic(
                 &directory.join(SUMMARY_FILE),
                 &serde_json::to_vec(&summary)?,

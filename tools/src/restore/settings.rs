@@ -10,11 +10,11 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_client::output::{self, Usage};
+use axolotl_files::{create_private_dir, write_atomic};
 use axolotl_settings::{
     Role, SettingsFile, Source, Sources, Value, node_env, plan,
     saved::{SavedSetting, SavedSettings, is_lasting_file},
 };
-use axolotl_storage::files::{create_private_dir, write_atomic};
 use zeroize::Zeroizing;
 
 use crate::{

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_client::output::Usage;
+use axolotl_files::At;
 use axolotl_settings::Sources;
-use axolotl_storage::files::At;
 use tempfile::TempDir;
 
 use super::{RestoreArgs, claims::Claims, site::Site};

@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use axolotl_storage::files::{At, create_private_dir, sync_dir};
+use axolotl_files::{At, create_private_dir, sync_dir};
 
 pub(super) fn names_in(directory: &Path) -> anyhow::Result<Vec<String>> {
     let mut names = Vec::new();

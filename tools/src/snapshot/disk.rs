@@ -7,10 +7,10 @@ use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
 use axolotl_consensus::{LossSign, SignedVote, agent::Unfitness, highest_votes};
+use axolotl_files::At;
+use axolotl_large_genesis::staged::GENESIS_FILE;
 use axolotl_service::control_socket::{self, HOLDINGS};
-use axolotl_storage::{
-    DataDir, data_dir::VolumeIdentity, files::At, genesis_file::staged::GENESIS_FILE,
-};
+use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 use serde::{Deserialize, Serialize};
 
 use super::{StoppedNode, outline::GenesisOutline};

@@ -15,7 +15,7 @@ use axolotl_client::{
     output::{self, Usage},
     table,
 };
-use axolotl_storage::files::{At, sync_dir};
+use axolotl_files::{At, sync_dir};
 use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::{fs::File, io::BufReader, path::Path};
 
 use anyhow::Context;
 use axolotl_common::{Origin, authority::OfflineKeys};
-use axolotl_storage::files::At;
+use axolotl_files::At;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -13,9 +13,10 @@ use axolotl_chain::{
 };
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::HistoryWork, tokens::Token};
+use axolotl_files::At;
 use axolotl_service::http_client::Trust;
 use axolotl_settings::Sources;
-use axolotl_storage::{DataDir, files::At};
+use axolotl_storage::DataDir;
 use clap::Args;
 use serde_json::json;
 use tokio::task::spawn_blocking;

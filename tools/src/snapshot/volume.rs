@@ -8,10 +8,8 @@ use std::{
 
 use axolotl_client::output;
 use axolotl_common::NodeId;
-use axolotl_storage::{
-    DataDir,
-    files::{At, FileError},
-};
+use axolotl_files::{At, FileError};
+use axolotl_storage::DataDir;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 

@@ -11,13 +11,13 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use axolotl_client::{options::asked_at, output};
+use axolotl_files::{create_private_dir, remove_if_there, write_atomic};
 use axolotl_settings::{
     self as settings, Catalogue, Finding, Launcher, Plan, Source, Sources, Value,
     marks::Security,
     node_env, plan,
     saved::{PLAN_FILE, SavedSettings},
 };
-use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 use tokio::{net::TcpStream, time::sleep};
 
 use super::{Startup, stop, supervisor};

@@ -16,7 +16,7 @@ use std::{
 use anyhow::{bail, ensure};
 use axolotl_client::output;
 use axolotl_common::{NodeId, SignedRecord};
-use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
+use axolotl_files::{At, create_private_dir, sync_dir, write_atomic};
 
 use super::Startup;
 use crate::{

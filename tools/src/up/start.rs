@@ -3,9 +3,9 @@
 use std::{fs, time::Instant};
 
 use anyhow::ensure;
+use axolotl_files::{copy_text, remove_if_there};
 use axolotl_genesis::read_template;
 use axolotl_settings::Sources;
-use axolotl_storage::files::{copy_text, remove_if_there};
 
 use super::{
     Startup, advice,

@@ -6,16 +6,14 @@ use std::{fs, io::ErrorKind, os::unix::fs::FileTypeExt, path::Path, time::Durati
 use anyhow::ensure;
 use axolotl_client::output;
 use axolotl_common::genesis::{DEV_CHAIN_ID, Difference, GenesisDocument};
+use axolotl_files::{copy_text, create_private_dir};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{
     TemplateFile, findings_in,
     standard_contracts::{self, Selection},
 };
 use axolotl_settings::{Role, Sources};
-use axolotl_storage::{
-    files::{copy_text, create_private_dir},
-    genesis_file::is_large,
-};
+use axolotl_storage::genesis_file::is_large;
 
 use super::{Startup, docker};
 use crate::local::home::PIPED_TEMPLATE;

@@ -7,11 +7,9 @@ use std::{
 };
 
 use axolotl_common::{BlockRanges, Height, Origin};
+use axolotl_files::{At, FileError, sync_dir};
 
-use crate::{
-    access::{Access, DataFile},
-    files::{At, FileError, sync_dir},
-};
+use crate::access::{Access, DataFile};
 
 const INDEX_MAGIC: [u8; 8] = *b"AXHEIGH1";
 const INDEX_HEADER_BYTES: u64 = 8;

@@ -10,13 +10,11 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_common::{BlockRanges, Height};
+use axolotl_files::{FileError, read_if_there, write_atomic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Access,
-    files::{FileError, read_if_there, write_atomic},
-};
+use crate::Access;
 
 const FILES: [&str; 2] = ["marks.json", "marks.copy"];
 const MAX_FILE_BYTES: u64 = 64 << 10;

@@ -14,11 +14,9 @@ use std::{
 };
 
 use axolotl_common::Height;
+use axolotl_files::{FileError, read_if_there, write_atomic};
 
-use crate::{
-    Access,
-    files::{FileError, read_if_there, write_atomic},
-};
+use crate::Access;
 
 const FILES: [&str; 2] = ["oldest", "oldest.copy"];
 const MAX_FILE_BYTES: u64 = 32;

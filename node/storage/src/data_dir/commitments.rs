@@ -6,12 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_common::VolumeId;
+use axolotl_files::{At, FileError, remove_if_there, write_atomic};
 
 use super::read_line;
-use crate::{
-    Access,
-    files::{At, FileError, remove_if_there, write_atomic},
-};
+use crate::Access;
 
 const EXPECTED: &str = "expected";
 const OPTIONAL: [&str; 2] = ["consensus/kept", "records/promises"];

@@ -16,6 +16,7 @@ use axolotl_common::{
     genesis::{GenesisDocument, GenesisExcerpt},
     text_hash::Beginning,
 };
+use axolotl_files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic};
 use crc32c::Crc32cReader;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,7 +24,6 @@ use serde_json::Value;
 use super::{DataDir, DataDirError, MAX_GENESIS_BYTES, line};
 use crate::{
     Access,
-    files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic},
     genesis_file::{
         Funds, GenesisFileFault, GenesisHead, GenesisSummary, Stamp, SummaryFault, read_genesis,
     },
@@ -250,7 +250,7 @@ impl DataDir {
 
     fn head_of(&self, summary: &GenesisSummary) -> Result<GenesisHead, DataDirError> {
         let path = self.path.join(SUMMARY);
-        let head = summary.head(Stamp::of(&path)?);
+        let head = GenesisHead::from_summary(summary, Stamp::of(&path)?);
         let head = head.map_err(|why: SummaryFault| DataDirError::Damaged {
             path: path.clone(),
             why: why.to_string(),

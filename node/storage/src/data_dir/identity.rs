@@ -6,10 +6,10 @@ use axolotl_common::{
     KeyPair,
     key_file::{self, KeyFileFault},
 };
+use axolotl_files::{At, read_if_there};
 use zeroize::Zeroizing;
 
 use super::{DataDirError, MAX_LINE_BYTES, RESTORE, VolumeIdentity, read_line};
-use crate::files::{At, read_if_there};
 
 /// Name of the file with the node's key.
 pub(super) const KEY_FILE: &str = "node.key";

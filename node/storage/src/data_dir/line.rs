@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use axolotl_files::{read_if_there, write_atomic};
+
 use super::{DataDirError, MAX_LINE_BYTES};
-use crate::files::{read_if_there, write_atomic};
 
 /// Replaces a file; durable when this returns.
 pub(super) fn write(path: &Path, value: &str) -> Result<(), DataDirError> {

@@ -7,10 +7,10 @@ use std::{
     path::Path,
 };
 
+use axolotl_files::At;
 use rustix::fs::{FlockOperation, flock};
 
 use super::DataDirError;
-use crate::files::At;
 
 const LOCK: &str = "lock";
 

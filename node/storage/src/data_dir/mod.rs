@@ -39,16 +39,13 @@ use axolotl_common::{
     genesis::GenesisError,
     key_file::{self, KeyFileFault},
 };
+use axolotl_files::{
+    At, FileError, create_private_dir, read_if_there, remove_if_there, sync_dir, write_atomic,
+};
 use serde::{Deserialize, Serialize};
 
 use self::identity::{KEY_FILE, read_identity, read_volume};
-use super::{
-    Access,
-    files::{
-        At, FileError, create_private_dir, read_if_there, remove_if_there, sync_dir, write_atomic,
-    },
-    genesis_file::GenesisFileError,
-};
+use super::{Access, genesis_file::GenesisFileError};
 
 /// Version of the formats in a new data directory. Nodes announce it, so an upgrade is not rolled back past a change of it.
 pub const FORMAT_VERSION: u32 = 1;

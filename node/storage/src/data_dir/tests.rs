@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 
 use super::*;
-use crate::genesis_file::{GenesisSummary, read_genesis};
+use crate::genesis_file::read_genesis;
 
 fn genesis(timestamp: u64) -> Vec<u8> {
     let member = Member {
@@ -295,7 +295,7 @@ fn a_summary_stands_for_a_genesis_until_the_document_comes() {
     let path = files.path().join("genesis.json");
     fs::write(&path, genesis(1)).unwrap();
     let head = read_genesis(&path, files.path()).unwrap();
-    let summary = GenesisSummary::of(&head).unwrap();
+    let summary = head.summary().unwrap();
     let dir = DataDir::open(root.path()).unwrap();
     assert!(!DataDir::has_genesis_in(root.path()));
     let taken = dir.set_summary(&summary).unwrap();

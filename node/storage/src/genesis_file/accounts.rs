@@ -1,6 +1,7 @@
 //! The state of block 0 from accounts, code and slots that were sorted by their keys.
 
 use alloy_primitives::{Address, B256, U256};
+use axolotl_files::{At, FileError};
 use axolotl_ledger::{
     Account, FieldFault, StateDiff,
     genesis::AllocAccount,
@@ -9,7 +10,6 @@ use axolotl_ledger::{
 
 use super::GenesisFileFault;
 use crate::{
-    files::{At, FileError},
     schema::{read_value, trimmed},
     sorter::{Sorted, Sorter},
 };

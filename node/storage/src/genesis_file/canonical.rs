@@ -7,11 +7,12 @@ use axolotl_common::{
     Hash,
     text_hash::{Beginning, TextHasher},
 };
+use axolotl_files::FileError;
 use axolotl_ledger::FieldFault;
 use serde_json::{Map, Value};
 
 use super::GenesisFileFault;
-use crate::{files::FileError, sorter::Sorter};
+use crate::sorter::Sorter;
 
 /// Ends the name of an account in a key, below every character of a name.
 const END: u8 = 0;

@@ -8,6 +8,7 @@ use axolotl_common::{
     genesis::{DEV_ACCOUNTS, GenesisDocument, is_legacy},
     json,
 };
+use axolotl_files::{FileError, read_if_there};
 use axolotl_ledger::{
     ChainSpec, StateDiff,
     genesis::{history_account, read_address, word_of_text},
@@ -18,11 +19,7 @@ use serde_json::{Value, value::RawValue};
 
 use super::{Funds, GenesisFileFault, GenesisHead, PROGRESS, Stamp, open, read_with};
 use crate::{
-    data_dir::MAX_GENESIS_BYTES,
-    files::{FileError, read_if_there},
-    preimages::Preimages,
-    sorter::Sorter,
-    state_store::StateStore,
+    data_dir::MAX_GENESIS_BYTES, preimages::Preimages, sorter::Sorter, state_store::StateStore,
 };
 
 /// A genesis of release 0.1 with its state.

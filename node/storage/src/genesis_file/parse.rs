@@ -7,6 +7,7 @@ use axolotl_common::{
     genesis::{DEV_ACCOUNTS, check_numbers},
     json,
 };
+use axolotl_files::FileError;
 use axolotl_ledger::{
     ACCOUNT_FIELDS, FieldFault, GenesisError,
     genesis::{AllocAccount, history_account, read_account, read_address, read_slot, word_of_text},
@@ -21,7 +22,7 @@ use super::{
     Funds, GenesisFileFault, accounts, canonical,
     meter::{Meter, next_name, without_position},
 };
-use crate::{files::FileError, preimages::Preimages, sorter::Sorter};
+use crate::{preimages::Preimages, sorter::Sorter};
 
 /// What a document holds.
 pub(super) struct Parsed {

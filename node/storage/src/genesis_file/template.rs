@@ -3,6 +3,7 @@
 use std::{fs, io::BufReader, path::Path};
 
 use axolotl_common::{Hash, genesis::MAX_TEMPLATE_BYTES};
+use axolotl_large_genesis::staged::StagedAccounts;
 use axolotl_ledger::{StreamedAlloc, TemplateFile};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
@@ -11,7 +12,6 @@ use super::{
     BATCH_BYTES, GenesisFileError, GenesisFileFault, accounts, at,
     canonical::{self, Sink},
     open, parse,
-    staged::StagedAccounts,
 };
 use crate::sorter::Sorter;
 

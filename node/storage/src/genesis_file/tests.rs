@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use alloy_primitives::U256;
 use axolotl_common::{
     Hash, KeyPair, Member, NodeId, VolumeId,
     genesis::{AxolotlGenesis, dev_genesis},
@@ -49,7 +50,7 @@ fn streamed(text: &str, bytes: usize) -> Result<(B256, MemoryState), GenesisFile
     fs::write(&path, text).unwrap();
     let sorter = || Sorter::with_runs(directory.path(), bytes);
     let head = read_with(&path, &sorter)?;
-    let summary = GenesisSummary::of(&head).unwrap();
+    let summary = head.summary().unwrap();
     assert_eq!(summary.check().unwrap(), head.document);
     let excerpt =
         axolotl_common::genesis::GenesisExcerpt::of(&head.document, head.accounts.as_ref());
@@ -289,7 +290,7 @@ fn a_summary_holds_the_fields_of_its_document_and_no_others() {
     let accounts = [1, 2, 3].map(|number| member(number, r#"{"balance": "7"}"#));
     fs::write(&path, document(&accounts, 3)).unwrap();
     let head = read_genesis(&path, directory.path()).unwrap();
-    let summary = serde_json::to_value(GenesisSummary::of(&head).unwrap()).unwrap();
+    let summary = serde_json::to_value(head.summary().unwrap()).unwrap();
     let check = |summary: &Value| {
         let summary: GenesisSummary = serde_json::from_value(summary.clone()).unwrap();
         summary.check()

@@ -35,12 +35,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use axolotl_files::{At, FileError, sync_dir};
 use parking_lot::RwLock;
 
-use super::{
-    access::{Access, DataFile},
-    files::{At, FileError, sync_dir},
-};
+use super::access::{Access, DataFile};
 
 mod reader;
 mod segment;

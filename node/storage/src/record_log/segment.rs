@@ -13,12 +13,10 @@ use std::{
 };
 
 use axolotl_common::crypto::random_bytes;
+use axolotl_files::{At, FileError, write_atomic};
 
 use super::{LogError, Stretch};
-use crate::{
-    access::{Access, DataFile},
-    files::{At, FileError, write_atomic},
-};
+use crate::access::{Access, DataFile};
 
 const MAGIC: [u8; 8] = *b"AXLOTLG1";
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 32;

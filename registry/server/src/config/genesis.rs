@@ -11,6 +11,8 @@ use axolotl_common::genesis::{
     DEV_CHAIN_ID, Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
     MAX_TEMPLATE_BYTES, Timing,
 };
+use axolotl_files::{copy_text, remove_if_there};
+use axolotl_large_genesis::staged;
 use axolotl_ledger::{
     Finding, TemplateError, TemplateFile, findings_in,
     standard_contracts::{self, Selection},
@@ -19,10 +21,7 @@ use axolotl_registry::service::wall_ms;
 use axolotl_registry_core::Warning;
 use axolotl_service::user_file;
 use axolotl_settings::{Faults, marks::Input, path::is_pipe, value};
-use axolotl_storage::{
-    files::{copy_text, remove_if_there},
-    genesis_file::{is_large, staged},
-};
+use axolotl_storage::genesis_file::{is_large, staged::stage};
 use clap::Args;
 use humantime::format_duration;
 
@@ -241,7 +240,7 @@ impl GenesisConfig {
             }
             Source::LargeTemplate(path) => {
                 tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
-                let file = staged::stage(path, data_dir, wall_ms() / 1_000);
+                let file = stage(path, data_dir, wall_ms() / 1_000);
                 let file = file.context("GENESIS_TEMPLATE_FILE")?;
                 ensure!(
                     self.standard_contracts

@@ -8,18 +8,14 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::Hash;
+use axolotl_files::write_atomic;
+use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 use axolotl_registry::{
     join_token,
     replica::Leadership,
     store::{Store, shared::SharedTables},
 };
-use axolotl_storage::{
-    files::write_atomic,
-    genesis_file::{
-        GenesisSummary, read_genesis,
-        staged::{GENESIS_FILE, SUMMARY_FILE},
-    },
-};
+use axolotl_storage::genesis_file::{GenesisSummary, read_genesis};
 use reqwest::{Response, Url};
 use tokio::{
     fs,

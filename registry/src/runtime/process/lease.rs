@@ -5,7 +5,7 @@
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
-use axolotl_storage::files::{At, FileError, create_private_dir, read_if_there, write_atomic};
+use axolotl_files::{At, FileError, create_private_dir, read_if_there, write_atomic};
 
 const FILE: &str = "lease";
 /// Far more than a lease takes.

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_storage::files::create_private_dir;
+use axolotl_files::create_private_dir;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 

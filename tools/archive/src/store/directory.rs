@@ -11,7 +11,7 @@ use std::{
 };
 
 use axolotl_common::crypto::random_bytes;
-use axolotl_storage::files::{At, FileError, sync_dir};
+use axolotl_files::{At, FileError, sync_dir};
 use rustix::{
     fs::{Mode, OFlags, mkdirat, openat},
     io::Errno,

@@ -34,11 +34,11 @@ use axolotl_common::{
     genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
     key_file,
 };
+use axolotl_files::{create_private_dir, remove_if_there};
 use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx, block::encode_record};
 use axolotl_service::user_file;
 use axolotl_storage::{
     DataDir,
-    files::{create_private_dir, remove_if_there},
     genesis_file::{GenesisHead, read_genesis},
 };
 use clap::Args;

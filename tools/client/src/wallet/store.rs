@@ -12,8 +12,8 @@ use std::{
 
 use alloy_primitives::Address;
 use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_files::{create_private_dir, remove_if_there, write_atomic};
 use axolotl_ledger::params::{AddressFault, typed_address};
-use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 
 use super::keystore::{Keystore, MAX_KEYSTORE_BYTES};
 use crate::output::{self, Usage};

@@ -11,6 +11,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use axolotl_files::FileError;
 use axolotl_ledger::{
     Account, FieldFault,
     forks::FORKS_ADDRESS,
@@ -20,7 +21,6 @@ use axolotl_ledger::{
     state::{AccountsRoot, StorageRoot},
 };
 use axolotl_storage::{
-    files::FileError,
     genesis_file::MAX_ENTRY_BYTES,
     sorter::{Sorted, Sorter},
 };

@@ -28,7 +28,7 @@ use std::{
 use alloy_primitives::{Address, B256};
 use anyhow::Context;
 use axolotl_client::output;
-use axolotl_storage::files::{At, FileError};
+use axolotl_files::{At, FileError};
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 

@@ -30,7 +30,7 @@ use std::{
 
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, bail, ensure};
-use axolotl_storage::files::FileError;
+use axolotl_files::FileError;
 use indicatif::ProgressBar;
 
 pub(super) use self::comparison::Comparison;

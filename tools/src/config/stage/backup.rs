@@ -12,8 +12,8 @@ use anyhow::ensure;
 use axolotl_archive::Archive;
 use axolotl_client::output;
 use axolotl_common::error_chain;
+use axolotl_files::{At, FileError};
 use axolotl_service::backup_url::BackupUrl;
-use axolotl_storage::files::{At, FileError};
 
 use crate::local::IMAGE_USER;
 

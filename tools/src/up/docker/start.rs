@@ -13,11 +13,11 @@ use axolotl_client::{
     registry::RegistryClient,
 };
 use axolotl_common::registry_api::StatusResponse;
+use axolotl_files::create_private_dir;
 use axolotl_genesis::{read_served, read_template};
 use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{Plan, Role, Source, marks::Security};
-use axolotl_storage::files::create_private_dir;
 use tokio::time::sleep;
 
 use super::{

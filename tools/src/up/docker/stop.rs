@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use axolotl_client::output;
+use axolotl_files::{At, remove_if_there};
 use axolotl_settings::Sources;
-use axolotl_storage::files::At;
 use tokio::time::sleep;
 
 use super::project::Project;
@@ -55,7 +55,7 @@ pub(in crate::up) async fn run(
             .into_iter()
             .chain([PORTS, "docker-compose.yml", PIPED_TEMPLATE])
         {
-            axolotl_storage::files::remove_if_there(&directory.join(name))?;
+            remove_if_there(&directory.join(name))?;
         }
         for name in [STAGING, SUPERSEDED, WORK, RESTORED] {
             let path = directory.join(name);

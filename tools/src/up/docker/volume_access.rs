@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command};
 
 use anyhow::Context;
-use axolotl_storage::files::create_private_dir;
+use axolotl_files::create_private_dir;
 
 use super::{images, project::Project};
 use crate::{

@@ -12,9 +12,9 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_client::output;
+use axolotl_files::{At, sync_dir, write_atomic};
 use axolotl_registry::store;
 use axolotl_settings::Sources;
-use axolotl_storage::files::{At, sync_dir, write_atomic};
 
 use super::{
     project::{Compose, Project, SERVICES},

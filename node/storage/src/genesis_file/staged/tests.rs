@@ -1,4 +1,13 @@
-use axolotl_common::{Member, NodeId, PublicKey, VolumeId, genesis::chain_config};
+use std::fs;
+
+use axolotl_common::{
+    Member, NodeId, PublicKey, VolumeId,
+    genesis::{GenesisDocument, chain_config},
+};
+use axolotl_large_genesis::{
+    GenesisSummary,
+    staged::{GENESIS_FILE, SUMMARY_FILE, complete},
+};
 use axolotl_ledger::{
     Issue, TemplateError,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
@@ -62,7 +71,7 @@ fn a_staged_template_gives_the_genesis_that_it_gives_in_memory() {
     let summary = fs::read(directory.join(SUMMARY_FILE)).unwrap();
     assert_eq!(
         GenesisSummary::or_document(&summary).unwrap().1,
-        GenesisSummary::of(&read_genesis(&written, directory).unwrap())
+        read_genesis(&written, directory).unwrap().summary()
     );
     assert!(!directory.join(TEXT).exists() && !directory.join(RECORD).exists());
 }

@@ -10,7 +10,7 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::Context;
-use axolotl_storage::files::{At, FileError, remove_if_there};
+use axolotl_files::{At, FileError, remove_if_there};
 use serde::{Deserialize, Serialize};
 
 use super::{Method, journal, traces};

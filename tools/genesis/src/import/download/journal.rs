@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_storage::files::{At, FileError, read_if_there, remove_if_there, write_atomic};
+use axolotl_files::{At, FileError, read_if_there, remove_if_there, write_atomic};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Most work that a crash loses. Each checkpoint costs three syncs.

@@ -10,12 +10,13 @@ use alloy_eips::{
 };
 use alloy_primitives::{Address, B256, U256};
 use axolotl_common::{Epoch, Origin, membership::RecordKind, registry_api::PastChange};
+use axolotl_files::FileError;
 use axolotl_ledger::{
     forks::FORKS_ADDRESS,
     genesis::read_address,
     permissions::{PERMISSIONS_ADDRESS, REPLACEABLE_SLOT},
 };
-use axolotl_storage::{files::FileError, sorter::Sorter};
+use axolotl_storage::sorter::Sorter;
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

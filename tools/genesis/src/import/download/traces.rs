@@ -9,7 +9,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::{Context, bail, ensure};
-use axolotl_storage::files::FileError;
+use axolotl_files::FileError;
 use indicatif::ProgressBar;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};

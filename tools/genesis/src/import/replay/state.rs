@@ -5,7 +5,7 @@ use std::{collections::HashMap, path::Path};
 
 use alloy_primitives::{Address, B256, Bytes, U256};
 use anyhow::Context;
-use axolotl_storage::files::{FileError, remove_if_there};
+use axolotl_files::{FileError, remove_if_there};
 use redb::{Database, ReadableTable, StorageError, Table, TableDefinition, WriteTransaction};
 use revm::{
     primitives::KECCAK_EMPTY,

@@ -4,7 +4,7 @@
 //! fields are those at its end ([`Beginning`]). The root of the state follows from the accounts alone: the first block shows whether it
 //! is right.
 
-use alloy_primitives::B256;
+use alloy_primitives::{B256, U256};
 use axolotl_common::{
     Hash,
     genesis::{GenesisDocument, GenesisError, text_after_accounts},
@@ -13,7 +13,16 @@ use axolotl_common::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Funds, GenesisHead, Stamp};
+/// The accounts of a genesis, in sum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Funds {
+    /// Accounts with a balance.
+    pub accounts: usize,
+    /// Sum of all balances, wei.
+    pub wei: U256,
+    /// Whether one of the accounts is a development account, whose key everybody knows.
+    pub has_dev_accounts: bool,
+}
 
 /// A genesis without its accounts, to be sent to a node that joins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,16 +51,21 @@ pub enum SummaryFault {
 }
 
 impl GenesisSummary {
-    /// Makes the summary of a document; `None` for one that an earlier release has read, or with fields that come before the accounts.
-    pub fn of(head: &GenesisHead) -> Option<Self> {
-        let document = head.document.value();
-        text_after_accounts(document)?;
+    /// Makes the summary of a document whose text starts with `accounts`; `None` if it has fields that come before
+    /// the accounts.
+    pub fn new(
+        document: &GenesisDocument,
+        state_root: B256,
+        funds: Funds,
+        accounts: Beginning,
+    ) -> Option<Self> {
+        text_after_accounts(document.value())?;
         Some(Self {
-            document: document.clone(),
-            hash: head.document.hash(),
-            state_root: Hash(head.state_root.0),
-            funds: head.funds,
-            accounts: head.accounts.clone()?,
+            document: document.value().clone(),
+            hash: document.hash(),
+            state_root: Hash(state_root.0),
+            funds,
+            accounts,
         })
     }
 
@@ -76,6 +90,16 @@ impl GenesisSummary {
         B256::from(self.state_root.0)
     }
 
+    /// Returns the accounts in sum.
+    pub fn funds(&self) -> Funds {
+        self.funds
+    }
+
+    /// Returns what stands for the text up to the end of the accounts.
+    pub fn accounts(&self) -> &Beginning {
+        &self.accounts
+    }
+
     /// Checks that the fields belong to the hash, and that they are those of a genesis.
     ///
     /// # Errors
@@ -88,16 +112,5 @@ impl GenesisSummary {
         }
         let document = self.document.clone();
         Ok(GenesisDocument::without_alloc(document, self.hash)?)
-    }
-
-    /// Returns the genesis; `stamp` is that of the file with this summary.
-    pub(crate) fn head(&self, stamp: Stamp) -> Result<GenesisHead, SummaryFault> {
-        Ok(GenesisHead {
-            document: self.check()?,
-            state_root: self.state_root(),
-            funds: self.funds,
-            accounts: Some(self.accounts.clone()),
-            stamp,
-        })
     }
 }

@@ -1,0 +1,8 @@
+//! A genesis with too many accounts for the registry's store: its summary, and the files in which the registry keeps it.
+//!
+//! Nothing here reads accounts, so the registry can use this package without the ledger. `axolotl-storage` reads them.
+
+pub mod staged;
+mod summary;
+
+pub use summary::{Funds, GenesisSummary, SummaryFault};
