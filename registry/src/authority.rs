@@ -122,7 +122,7 @@ fn write(
 ///
 /// # Errors
 /// When the file cannot be written.
-pub fn write_new(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
+pub fn write_if_absent(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
     write(path, mode, content, |temporary, path| {
         match fs::hard_link(temporary, path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -201,7 +201,7 @@ pub fn read_key(path: &Path, password: Option<&str>) -> Result<Option<KeyPair>, 
 /// # Errors
 /// When the file cannot be written.
 pub fn write_key(path: &Path, key: &KeyPair, password: Option<&str>) -> Result<(), SecretError> {
-    write_new(path, 0o600, key_file::write(key, password).as_bytes())
+    write_if_absent(path, 0o600, key_file::write(key, password).as_bytes())
 }
 
 /// Loads the authority key; makes one when neither file nor store has one.
@@ -259,7 +259,7 @@ pub fn read_or_make_bearer_token(path: &Path) -> Result<TokenFile, SecretError> 
     if let Some(token) = read_bearer_token(path)? {
         return Ok(token);
     }
-    write_new(path, 0o400, hex::encode(random_bytes::<32>()).as_bytes())?;
+    write_if_absent(path, 0o400, hex::encode(random_bytes::<32>()).as_bytes())?;
     read_bearer_token(path)?.ok_or_else(|| SecretError::Content {
         path: path.to_owned(),
         fault: ContentFault::Vanished,

@@ -17,7 +17,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_client::{
-    options::OutputArgs, output, password::PasswordArgs, table, wallet::store::write_new,
+    options::OutputArgs, output, password::PasswordArgs, table, wallet::store::create_exclusive,
 };
 use axolotl_common::{
     Approval, Decision, Epoch, KeyPair, PublicKey, SignedRecord, key_file, membership::RecordKind,
@@ -90,7 +90,7 @@ pub(crate) fn new_key(
 ) -> anyhow::Result<()> {
     let key = KeyPair::generate();
     let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
-    write_new(&args.file, text.as_bytes(), 0o600)?;
+    create_exclusive(&args.file, text.as_bytes(), 0o600)?;
     let public = key.public();
     match args.output.json {
         true => output::print_json(&json!({ "file": args.file, "public_key": public })),

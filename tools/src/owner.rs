@@ -309,7 +309,7 @@ async fn deliver(
         return submit(request, &to.registry, &to.output, sources).await;
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&request)?);
-    axolotl_client::wallet::store::write_new(file, text.as_bytes(), 0o644)?;
+    axolotl_client::wallet::store::create_exclusive(file, text.as_bytes(), 0o644)?;
     match to.output.json {
         true => output::print_json(&json!({ "file": file })),
         false => output::print(&format!(

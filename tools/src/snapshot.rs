@@ -29,7 +29,7 @@ use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
     table,
-    wallet::store::write_new,
+    wallet::store::create_exclusive,
 };
 use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
@@ -161,7 +161,7 @@ pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
             } = verify(&args.genesis, &args.file)?;
             if let Some(path) = &args.records {
                 let text = format!("{}\n", serde_json::to_string_pretty(&records)?);
-                write_new(path, text.as_bytes(), 0o644)?;
+                create_exclusive(path, text.as_bytes(), 0o644)?;
             }
             print("is valid", &args.file, &contents, &args.output, &[])?;
         }

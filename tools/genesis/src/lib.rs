@@ -20,7 +20,7 @@ use axolotl_client::{
     options::{OutputArgs, time},
     output::{self, Usage},
     table,
-    wallet::store::write_new,
+    wallet::store::create_exclusive,
 };
 use axolotl_common::{
     FaultModel, Member, NodeId, PublicKey, QuorumRule, VolumeId,
@@ -645,7 +645,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     match &args.out {
         None => output::print(&text)?,
         Some(path) => {
-            write_new(path, text.as_bytes(), 0o644)?;
+            create_exclusive(path, text.as_bytes(), 0o644)?;
             match args.output.json {
                 true => output::print_json(&summary(&spec, &funded(&spec)))?,
                 false => output::print(&render(&spec, &funded(&spec)))?,

@@ -10,7 +10,7 @@ use anyhow::Context;
 use axolotl_client::{
     options,
     output::{self, Usage},
-    wallet::store::write_new,
+    wallet::store::create_exclusive,
 };
 use axolotl_common::{
     genesis::{MAX_IDLE_INTERVAL_MS, chain_config},
@@ -89,7 +89,7 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     match &args.out {
         None => output::print(&text)?,
         Some(path) => {
-            write_new(path, text.as_bytes(), 0o644)?;
+            create_exclusive(path, text.as_bytes(), 0o644)?;
             output::note(&args.offline.next_step(path, chain_id));
         }
     }

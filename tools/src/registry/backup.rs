@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_client::registry::{Refusal, RegistryClient};
 use axolotl_common::{KeyPair, PublicKey, registry_api::MembershipResponse, registry_backup};
 use axolotl_registry::{
-    authority::{load_or_make_key, replace, write_key, write_new},
+    authority::{load_or_make_key, replace, write_if_absent, write_key},
     backup::{Contents, encrypted},
     replica::witness,
     service::wall_ms,
@@ -164,7 +164,7 @@ pub(crate) fn install(
     }
     if let Some(appointment) = &contents.appointment {
         let text = serde_json::to_vec_pretty(appointment)?;
-        write_new(&appointment_path(data_dir), 0o644, &text)?;
+        write_if_absent(&appointment_path(data_dir), 0o644, &text)?;
     }
     // The store comes last: once it is there, the command is refused.
     Ok(Store::restore(

@@ -12,7 +12,7 @@ use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
     table,
-    wallet::store::write_new,
+    wallet::store::create_exclusive,
 };
 use axolotl_common::PublicKey;
 use axolotl_common::{
@@ -340,7 +340,7 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
-    write_new(&args.file, text.as_bytes(), 0o644)?;
+    create_exclusive(&args.file, text.as_bytes(), 0o644)?;
 
     let offline = spec.authorities.offline.as_ref();
     let missing = offline.map_or(0, |offline| offline.threshold);

@@ -363,7 +363,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     match &args.out {
         None => output::print(&entry.keystore.text()),
         Some(path) => {
-            store::write_new(path, entry.keystore.text().as_bytes(), 0o600)?;
+            store::create_exclusive(path, entry.keystore.text().as_bytes(), 0o600)?;
             if args.output.json {
                 let address = Some(account.address());
                 return output::print_json(&account_json(&entry.name, address, path));

@@ -257,7 +257,7 @@ pub fn read_keystore(path: &Path) -> anyhow::Result<Keystore> {
 ///
 /// # Errors
 /// When the file exists already or cannot be written.
-pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
+pub fn create_exclusive(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     let opened = fs::OpenOptions::new()
         .write(true)
         .create_new(true)
