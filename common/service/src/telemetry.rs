@@ -98,7 +98,9 @@ fn normalised(directive: &str) -> Result<String, FilterError> {
             .all(|c| c.is_alphabetic() || " .;!'\"".contains(c))
             && !PLAIN_TARGETS.contains(&directive) =>
         {
-            return Err(FilterError::Unknown(directive.to_owned()));
+            return Err(FilterError::Unknown {
+                directive: directive.to_owned(),
+            });
         }
         _ => name,
     };
@@ -122,8 +124,13 @@ pub enum FilterError {
     #[error("{0}; expected a level such as debug, or info,axolotl_engine=debug")]
     Directive(#[from] ParseError),
     /// A part of it is neither a log level nor a crate.
-    #[error("{0:?} is not a log level; expected error, warn, info, debug or trace, or CRATE=LEVEL")]
-    Unknown(String),
+    #[error(
+        "{directive:?} is not a log level; expected error, warn, info, debug or trace, or CRATE=LEVEL"
+    )]
+    Unknown {
+        /// The part, as it was given.
+        directive: String,
+    },
     /// The process writes no log.
     #[error("this process writes no log")]
     NoLog,

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use axolotl_decoders::DECODERS;
 
-use crate::{report, source::sources};
+use crate::{
+    report,
+    source::{lines_of_product, sources},
+};
 
 /// Calls that turn bytes into values.
 const CALLS: [&str; 10] = [
@@ -314,11 +317,7 @@ fn every_decoder_is_in_the_list() {
         if !is_product || is_known {
             continue;
         }
-        // `#[cfg(test)] mod tests;` may stand at the top of a file.
-        let begins_tests =
-            |two: &[String]| two[0].trim() == "#[cfg(test)]" && !two[1].ends_with(';');
-        let end = source.code.windows(2).position(begins_tests);
-        let mut lines = (1..).zip(&source.code[..end.unwrap_or(source.code.len())]);
+        let mut lines = (1..).zip(&source.code[..lines_of_product(&source)]);
         let found = lines.find(|(_, code)| CALLS.iter().any(|call| code.contains(call)));
         if let Some((line, code)) = found {
             faults.push(format!("{}:{line}: {}", source.path, code.trim()));

@@ -3,7 +3,7 @@
 use crate::{
     reasons::is_product,
     report,
-    source::{Source, sources, texts},
+    source::{lines_of_product, sources, texts},
 };
 
 /// Words and phrases that stand for a term: notified, reported, a node that, timeout, grace period, again, started,
@@ -92,15 +92,6 @@ fn unwanted(text: &str) -> Vec<(usize, &'static str)> {
         }
     }
     found
-}
-
-/// Lines of a source above its own tests.
-fn lines_of_product(source: &Source) -> usize {
-    let mut pairs = source.code.windows(2);
-    let tests = pairs.position(|pair| {
-        pair[0].trim() == "#[cfg(test)]" && pair[1].starts_with("mod ") && pair[1].ends_with('{')
-    });
-    tests.unwrap_or(source.code.len())
 }
 
 #[test]

@@ -25,8 +25,8 @@ use std::{
 use axolotl_tests::binaries::repository;
 
 use crate::source::{
-    belongs, dependencies, dependencies_in, files, git, modules_named, names, relative, sources,
-    texts, uses,
+    Source, belongs, dependencies, dependencies_in, files, git, lines_of_product, modules_named,
+    names, relative, sources, texts, uses,
 };
 
 /// A crate (or module of std), and the only places that may use it.
@@ -391,6 +391,26 @@ fn only_the_configuration_reads_the_environment() {
     report("the environment read outside of config", &faults);
 }
 
+/// Returns the places where a source uses something impure. Its own tests may do as they like.
+fn impurities(source: &Source) -> Vec<String> {
+    let mut faults = Vec::new();
+    for (line, code) in (1..).zip(&source.code[..lines_of_product(source)]) {
+        for word in IMPURE {
+            if word.starts_with("Hash") && ORDERED_LATER.contains(&&*source.path) {
+                continue;
+            }
+            let found = match word.contains("::") {
+                true => code.contains(word),
+                false => names(code, word),
+            };
+            if found {
+                faults.push(format!("{}:{line}: {word}: {}", source.path, code.trim()));
+            }
+        }
+    }
+    faults
+}
+
 #[test]
 fn pure_code_stays_pure() {
     let mut faults = Vec::new();
@@ -401,29 +421,33 @@ fn pure_code_stays_pure() {
         if !pure || source.path.contains("/tests/") || source.for_tests {
             continue;
         }
-        for (line, code) in (1..).zip(&source.code) {
-            // What follows is the module's own tests, which may do as they like.
-            if code.trim() == "#[cfg(test)]" {
-                break;
-            }
-            for word in IMPURE {
-                if word.starts_with("Hash") && ORDERED_LATER.contains(&&*source.path) {
-                    continue;
-                }
-                let found = match word.contains("::") {
-                    true => code.contains(word),
-                    false => names(code, word),
-                };
-                if found {
-                    faults.push(format!("{}:{line}: {word}: {}", source.path, code.trim()));
-                }
-            }
-        }
+        faults.extend(impurities(&source));
     }
     report(
         "a clock, input or output, randomness or unordered map in pure code",
         &faults,
     );
+}
+
+#[test]
+fn only_an_inline_test_module_ends_the_purity_check() {
+    let lines = [
+        "#[cfg(test)]",
+        "mod tests;",
+        "use std::fs;",
+        "#[cfg(test)]",
+        "mod inline_tests {",
+        "    use std::thread;",
+        "}",
+    ];
+    let source = Source {
+        path: "driver.rs".to_owned(),
+        text: lines.join("\n"),
+        code: lines.map(str::to_owned).to_vec(),
+        for_tests: false,
+    };
+
+    assert_eq!(impurities(&source), ["driver.rs:3: std::fs: use std::fs;"]);
 }
 
 #[test]

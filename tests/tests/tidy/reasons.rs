@@ -3,7 +3,7 @@
 
 use crate::{
     report,
-    source::{Source, sources},
+    source::{Source, lines_of_product, sources},
 };
 
 /// A line that has to do with a text all the same: its file, a part of it, and why there is nothing else.
@@ -73,8 +73,7 @@ pub(crate) fn is_product(source: &Source) -> bool {
 fn product(source: &Source) -> impl Iterator<Item = (usize, &String)> {
     let is_product = is_product(source);
     let lines = (1..).zip(&source.code).filter(move |_| is_product);
-    // What follows is the module's own tests.
-    lines.take_while(|(_, code)| code.trim() != "#[cfg(test)]")
+    lines.take(lines_of_product(source))
 }
 
 /// Returns the lines of the product that break a rule, and the exceptions that no line needs.

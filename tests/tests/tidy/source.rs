@@ -106,6 +106,16 @@ fn test_modules(source: &Source) -> Vec<String> {
     below.collect()
 }
 
+/// Returns the number of lines above the inline test module of a source. Any other `#[cfg(test)]`, such as that of
+/// `mod tests;` at the top of a file, has product code below it.
+pub(crate) fn lines_of_product(source: &Source) -> usize {
+    let mut pairs = source.code.windows(2);
+    let tests = pairs.position(|pair| {
+        pair[0].trim() == "#[cfg(test)]" && pair[1].starts_with("mod ") && pair[1].ends_with('{')
+    });
+    tests.unwrap_or(source.code.len())
+}
+
 /// A line without its comment.
 pub(crate) fn code(line: &str) -> String {
     line.split("//").next().unwrap_or_default().to_owned()
