@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::{
     call::request,
     client::STATUS_TIMEOUT,
-    nodes::{Node, Place},
+    nodes::{Node, NodeEndpoints},
     relay::Relay,
 };
 
@@ -48,7 +48,7 @@ impl KnownFloor {
     }
 
     /// Forgets all but these nodes, which the operator has named to a gateway without a registry.
-    pub(crate) fn restrict_to(&mut self, named: &[Place]) {
+    pub(crate) fn restrict_to(&mut self, named: &[NodeEndpoints]) {
         self.stated = None;
         self.seen
             .retain(|name, _| named.iter().any(|place| place.name == *name));

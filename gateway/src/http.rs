@@ -273,13 +273,13 @@ fn refuse(status: StatusCode, error: RpcError) -> Response {
 }
 
 #[derive(Deserialize)]
-struct Wish {
+struct FaucetRequest {
     address: Address,
 }
 
 /// Reads for whom the faucet is asked.
 pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
-    json::from_slice::<Wish>(body).map(|wish| wish.address)
+    json::from_slice::<FaucetRequest>(body).map(|request| request.address)
 }
 
 /// Gives ether on a development chain.

@@ -22,13 +22,13 @@ use crate::{merging::ReadLanes, outbox::Outbox};
 /// Most nodes: as many as a chain may have validators, and as many observers.
 pub(crate) const MAX_NODES: usize = 256;
 /// Nodes that must have a head before the gateway holds on to it: a single one may lie.
-const WITNESSES: usize = 2;
+const CONFIRMING_NODES: usize = 2;
 /// Time for a second node to get there: blocks are final, so others have one within a second, if the chain runs at all.
-const WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What identifies a node, and where it may be found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct NodeEndpoints {
     /// Label, or the address where nothing else is known.
     pub(crate) name: String,
     /// JSON-RPC addresses of the node, the one to try first in front.
@@ -42,7 +42,7 @@ pub(crate) struct Place {
 /// A node.
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) place: Place,
+    pub(crate) place: NodeEndpoints,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) lanes: ReadLanes,
     /// Address at which the node answers and has caught up; `None` while it does not.
@@ -62,7 +62,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(place: Place) -> Arc<Self> {
+    pub(crate) fn new(place: NodeEndpoints) -> Arc<Self> {
         Arc::new(Self {
             place,
             outbox: Arc::default(),
@@ -168,7 +168,7 @@ impl Drop for Calling {
 
 /// What more than one node says about the head.
 #[derive(Debug, Default)]
-struct Witnessed {
+struct HeadAgreement {
     /// The newest head that enough nodes have; `None` where one of two nodes may just as well be stuck.
     head: Option<HeadMark>,
     awaited: Option<Awaited>,
@@ -190,7 +190,7 @@ pub(crate) struct Nodes {
     list: RwLock<Arc<[Arc<Node>]>>,
     /// The newest head that any client was shown.
     shown: watch::Sender<HeadMark>,
-    witnessed: Mutex<Witnessed>,
+    witnessed: Mutex<HeadAgreement>,
     /// The lowest block that the chain is meant to keep, once that is known.
     floor: RwLock<Option<HistoryFloor>>,
     turn: AtomicUsize,
@@ -205,9 +205,9 @@ impl Nodes {
     }
 
     /// Takes over a list of places: nodes that are in it already stay as they are. Returns those that are gone.
-    pub(crate) fn follow(&self, places: impl Iterator<Item = Place>) -> Vec<Arc<Node>> {
+    pub(crate) fn follow(&self, places: impl Iterator<Item = NodeEndpoints>) -> Vec<Arc<Node>> {
         let known = self.all();
-        let of = |place: Place| {
+        let of = |place: NodeEndpoints| {
             let mut same = known.iter().filter(|node| node.place == place);
             same.next().cloned().unwrap_or_else(|| Node::new(place))
         };
@@ -284,7 +284,7 @@ impl Nodes {
         let Some(common) = common_head(&callable) else {
             return;
         };
-        let is_majority = callable.len() > WITNESSES;
+        let is_majority = callable.len() > CONFIRMING_NODES;
         let all = self.all();
         for node in all.iter().filter(|node| common.reaches(&node.head())) {
             node.is_doubted.store(false, Ordering::Relaxed);
@@ -298,7 +298,7 @@ impl Nodes {
                     witnessed.awaited = Some(Awaited { since, ..awaited });
                     return;
                 }
-                if now.saturating_duration_since(awaited.since) < WITNESS_TIMEOUT {
+                if now.saturating_duration_since(awaited.since) < CONFIRMATION_TIMEOUT {
                     return;
                 }
                 let head = awaited.head;
@@ -428,7 +428,7 @@ pub(crate) fn sort_by_oldest(nodes: &mut [Arc<Node>], seen: &HeadMark) {
 /// Returns the newest head that enough of these nodes have; `None` without nodes.
 fn common_head(nodes: &[Arc<Node>]) -> Option<HeadMark> {
     let heads: Vec<HeadMark> = nodes.iter().map(|node| *node.head()).collect();
-    let enough = heads.len().min(WITNESSES);
+    let enough = heads.len().min(CONFIRMING_NODES);
     let is_common = |head: &HeadMark| {
         let there = heads.iter().filter(|other| other.reaches(head));
         there.take(enough).count() == enough
@@ -443,8 +443,8 @@ mod tests {
 
     use super::*;
 
-    fn place(name: &str, is_observer: bool) -> Place {
-        Place {
+    fn place(name: &str, is_observer: bool) -> NodeEndpoints {
+        NodeEndpoints {
             name: name.to_owned(),
             urls: vec![format!("http://{name}")],
             peer_id: None,

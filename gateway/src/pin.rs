@@ -9,7 +9,7 @@ use std::{
 use axolotl_common::{Hash, json};
 use serde::{Deserialize, Serialize};
 
-use crate::{floor::KnownFloor, nodes::Place};
+use crate::{floor::KnownFloor, nodes::NodeEndpoints};
 
 const FILE_NAME: &str = "gateway.json";
 
@@ -17,7 +17,7 @@ const FILE_NAME: &str = "gateway.json";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pin {
     pub(crate) genesis_hash: Hash,
-    pub(crate) nodes: Vec<Place>,
+    pub(crate) nodes: Vec<NodeEndpoints>,
     /// Absent in releases up to 0.6, which ignore it.
     #[serde(default)]
     pub(crate) floor: KnownFloor,

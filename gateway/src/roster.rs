@@ -9,16 +9,16 @@ use axolotl_common::{
 };
 
 use crate::{
-    nodes::{MAX_NODES, Place},
+    nodes::{MAX_NODES, NodeEndpoints},
     warnings::Warning,
 };
 
 /// Updates `known` from the registry's status. `answers` says whether a node can be called.
 pub(crate) fn update(
-    known: &mut Vec<Place>,
+    known: &mut Vec<NodeEndpoints>,
     pinned: Option<Hash>,
     status: &NodeList,
-    answers: impl Fn(&Place) -> bool,
+    answers: impl Fn(&NodeEndpoints) -> bool,
 ) -> Option<Warning> {
     match (pinned, status.genesis_hash) {
         (Some(ours), Some(theirs)) if ours != theirs => {
@@ -51,7 +51,7 @@ pub(crate) fn update(
 
 /// Returns the approved nodes. Anybody with the join token could register an address, collect the nodes' token there and
 /// forge answers.
-fn approved(status: &NodeList) -> Vec<Place> {
+fn approved(status: &NodeList) -> Vec<NodeEndpoints> {
     let callable = status
         .nodes
         .values()
@@ -61,7 +61,7 @@ fn approved(status: &NodeList) -> Vec<Place> {
         // Where the gateway is outside of the nodes' own network.
         urls.extend(node.public_rpc_url.clone());
         urls.dedup();
-        Place {
+        NodeEndpoints {
             name: node.id.to_string(),
             urls,
             peer_id: Some(node.peer_id.clone()),

@@ -18,7 +18,7 @@ use crate::{
     floor::KnownFloor,
     gateway::Gateway,
     history::monitor,
-    nodes::{Node, Place},
+    nodes::{Node, NodeEndpoints},
     pin::Pin,
     relay::Relay,
     roster,
@@ -43,9 +43,9 @@ pub(crate) struct Watch {
     data_dir: Option<PathBuf>,
     certificate: Expiry,
     /// Nodes from the configuration.
-    named: Vec<Place>,
+    named: Vec<NodeEndpoints>,
     /// Nodes from the registry; they stay while it is down.
-    listed: Vec<Place>,
+    listed: Vec<NodeEndpoints>,
     cached: CachedList,
     floor: KnownFloor,
     /// At most one for each node that is ready.
@@ -68,13 +68,13 @@ impl Watch {
         saved: Option<Pin>,
         certificate: Expiry,
     ) -> Self {
-        let named = config.nodes.iter().map(|url| Place {
+        let named = config.nodes.iter().map(|url| NodeEndpoints {
             name: redacted(url),
             urls: vec![url.to_owned()],
             peer_id: None,
             is_observer: false,
         });
-        let named: Vec<Place> = named.collect();
+        let named: Vec<NodeEndpoints> = named.collect();
         let listed = config.registry.as_ref().and(saved.as_ref());
 
         let floor = saved.as_ref().map(|pin| pin.floor.clone());
@@ -183,7 +183,8 @@ impl Watch {
                 let down = status.nodes.values().filter(|node| !node.is_healthy);
                 self.down = down.map(|node| node.id.to_string()).collect();
                 let callable = relay.nodes.callable();
-                let answers = |place: &Place| callable.iter().any(|node| node.place == *place);
+                let answers =
+                    |place: &NodeEndpoints| callable.iter().any(|node| node.place == *place);
                 warnings.push(roster::update(&mut self.listed, pinned, &status, answers));
                 self.follow().await;
             }

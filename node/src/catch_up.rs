@@ -12,7 +12,7 @@ const LEAST_SHARE: f64 = 0.01;
 
 /// The steps in which a node catches up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum CatchUpStep {
     State,
     Blocks,
     History,
@@ -25,7 +25,7 @@ pub(crate) struct Pace(Mutex<Option<Begun>>);
 /// Where a step began.
 #[derive(Clone, Copy, Debug)]
 struct Begun {
-    step: Step,
+    step: CatchUpStep,
     at: Instant,
     /// What was left then, in the unit of the step.
     left: f64,
@@ -46,7 +46,7 @@ impl Pace {
             return Some(CatchUp::State {
                 accounts: copied.accounts,
                 percent: (100.0 * share) as u8,
-                left_s: self.left_s(now, Step::State, 1.0 - share),
+                left_s: self.left_s(now, CatchUpStep::State, 1.0 - share),
             });
         }
         let (behind, missing) = (
@@ -57,14 +57,14 @@ impl Pace {
             return Some(CatchUp::Blocks {
                 height: head,
                 target: sync.target,
-                left_s: self.left_s(now, Step::Blocks, behind as f64),
+                left_s: self.left_s(now, CatchUpStep::Blocks, behind as f64),
             });
         }
         if missing > 0 && head > origin.height() {
             return Some(CatchUp::History {
                 oldest,
                 origin,
-                left_s: self.left_s(now, Step::History, missing as f64),
+                left_s: self.left_s(now, CatchUpStep::History, missing as f64),
             });
         }
         *self.0.lock() = None;
@@ -72,7 +72,7 @@ impl Pace {
     }
 
     /// Estimates the time left, seconds, from how much was left when the step began.
-    fn left_s(&self, now: Instant, step: Step, left: f64) -> Option<u64> {
+    fn left_s(&self, now: Instant, step: CatchUpStep, left: f64) -> Option<u64> {
         let mut begun = self.0.lock();
         let known = begun.filter(|begun| begun.step == step && begun.left >= left);
         let Some(known) = known else {

@@ -218,7 +218,7 @@ pub struct RegistrySettings {
 /// The checked configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Wished label.
+    /// The label that the node requests.
     pub node_id: Option<NodeId>,
     /// Whether to be first in the genesis.
     pub is_leader: bool,

@@ -10,7 +10,7 @@ use axolotl_common::{PublicKey, crypto::random_bytes};
 use axolotl_consensus::SignedVote;
 use axolotl_network::{
     PeerInfo,
-    vote_paths::{Place, Seen, Step, View, VotePaths},
+    vote_paths::{RepairStep, Seen, View, VotePaths, VotePosition},
 };
 use borsh::BorshDeserialize;
 
@@ -38,17 +38,17 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
     }
 }
 
-fn perform(node: &Node, step: Step) {
+fn perform(node: &Node, step: RepairStep) {
     match step {
-        Step::Announce(peer) => {
+        RepairStep::Announce(peer) => {
             tracing::warn!(%peer, "votes are not flowing between this node and a connected validator; announcing the subscriptions again");
             node.network.announce(peer);
         }
-        Step::Reconnect(peer) => {
+        RepairStep::Reconnect(peer) => {
             tracing::warn!(%peer, "votes are still not flowing between this node and a connected validator; redialling it");
             node.network.reconnect(peer);
         }
-        Step::Restart => {
+        RepairStep::Restart => {
             tracing::warn!(
                 "this node exchanges votes with too few validators for a quorum; restarting its network stack. Check the \
                  machine's network if that does not help"
@@ -100,7 +100,7 @@ fn missing_since(arrival: &Arrival) -> Option<Instant> {
 
 /// When a peer's status came, and the highest vote of this node that it holds. Anything else in the status is
 /// ignored.
-fn held_by(peer: &PeerInfo, own: &PublicKey) -> Option<(Instant, Option<Place>)> {
+fn held_by(peer: &PeerInfo, own: &PublicKey) -> Option<(Instant, Option<VotePosition>)> {
     let (status, at) = (peer.status.as_ref()?, peer.status_at?);
     let vote = match &status.highest_vote_of_you {
         Some(bytes) => Some(SignedVote::try_from_slice(bytes).ok()?.vote),

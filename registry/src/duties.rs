@@ -10,7 +10,7 @@ use crate::{
     alerts::{self, AlertSettings},
     local_lease,
     reconciler::Reconciler,
-    runtime::{Change, Runtime},
+    runtime::{Runtime, RuntimeChange},
     service::{Registry, ServiceError, signer_probe},
     signing::SigningCommand,
     traces,
@@ -21,7 +21,7 @@ pub struct Duties {
     /// Starts and stops nodes.
     pub runtime: Arc<dyn Runtime>,
     /// What the runtime reports.
-    pub changes: mpsc::Receiver<Change>,
+    pub changes: mpsc::Receiver<RuntimeChange>,
     /// Interval of the reconciler.
     pub scale_interval: Duration,
     /// Whether the recovery lease is in the store, which replicas share.

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
     Now,
-    instance::{Command, Instance},
+    instance::{Instance, RuntimeCommand},
     kernel::nodes::Node,
     plan::Action,
 };
@@ -20,7 +20,7 @@ use tokio::{sync::mpsc, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    runtime::{Change, ReaderSpec, Runtime, RuntimeError},
+    runtime::{ReaderSpec, Runtime, RuntimeChange, RuntimeError},
     service::{Registry, ServiceError},
 };
 
@@ -38,7 +38,7 @@ const READERS_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Reconciler {
     registry: Registry,
     runtime: Arc<dyn Runtime>,
-    changes: mpsc::Receiver<Change>,
+    changes: mpsc::Receiver<RuntimeChange>,
     tick: Duration,
     /// When the runtime last listed its instances; `None` when it must list them now.
     looked: Option<Now>,
@@ -65,7 +65,7 @@ impl Reconciler {
     pub async fn new(
         registry: Registry,
         runtime: Arc<dyn Runtime>,
-        changes: mpsc::Receiver<Change>,
+        changes: mpsc::Receiver<RuntimeChange>,
         tick: Duration,
     ) -> Result<Self, ServiceError> {
         // Requests arrive before the first listing, and must not be answered as with RUNTIME=none.
@@ -126,9 +126,9 @@ impl Reconciler {
         }
     }
 
-    async fn take(&mut self, change: Option<Change>) -> Result<(), ServiceError> {
+    async fn take(&mut self, change: Option<RuntimeChange>) -> Result<(), ServiceError> {
         match change {
-            Some(Change::Look) | None => self.looked = None,
+            Some(RuntimeChange::Look) | None => self.looked = None,
             Some(change) => {
                 self.registry
                     .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -142,7 +142,7 @@ impl Reconciler {
     async fn take_waiting(&mut self) -> Result<(), ServiceError> {
         for _ in 0..CHANGES_PER_PASS {
             match self.changes.try_recv() {
-                Ok(Change::Look) => self.looked = None,
+                Ok(RuntimeChange::Look) => self.looked = None,
                 Ok(change) => {
                     self.registry
                         .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -188,7 +188,7 @@ impl Reconciler {
             }
         }
         match self.registry.begin(action).await? {
-            Some(Command::Spawn(spec)) => match self.runtime.spawn(&spec).await {
+            Some(RuntimeCommand::Spawn(spec)) => match self.runtime.spawn(&spec).await {
                 Ok(instance) => {
                     self.registry
                         .input(move |core, at| core.runtime().spawned(at, instance))
@@ -202,12 +202,12 @@ impl Reconciler {
                         .await
                 }
             },
-            Some(Command::Stop(instance)) => {
+            Some(RuntimeCommand::Stop(instance)) => {
                 self.stop(&instance).await;
                 Ok(())
             }
-            Some(Command::Remove { node, running }) => self.remove(node, running).await,
-            Some(Command::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
+            Some(RuntimeCommand::Remove { node, running }) => self.remove(node, running).await,
+            Some(RuntimeCommand::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
                 Ok(()) => {
                     self.registry
                         .input(move |core, at| core.runtime().key_destroyed(at, &node))
@@ -215,7 +215,7 @@ impl Reconciler {
                 }
                 Err(error) => self.leave_data(node, &error).await,
             },
-            Some(Command::Erase(node)) => match self.runtime.erase(&node).await {
+            Some(RuntimeCommand::Erase(node)) => match self.runtime.erase(&node).await {
                 Ok(()) => {
                     // First, or a lack of space that has ended would cost the next data too.
                     self.check().await?;

@@ -41,8 +41,8 @@ use axolotl_common::{
     tokens::{TokenId, TokenKey},
 };
 use axolotl_registry_core::{
-    CallError, ControlStream, Core, Moment, Now, Outcome, Sent, Settings, Signed,
-    instance::{Command, Found, Instance},
+    CallError, ControlStream, Core, CoreSettings, Moment, Now, Outcome, Sent, Signed,
+    instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Action, Plan},
 };
 use axolotl_service::rpc_access::TokenFile;
@@ -78,7 +78,7 @@ const MAX_SKIPPED_STEPS: u32 = 3;
 #[derive(Debug)]
 pub struct Setup {
     /// Settings of the core.
-    pub core: Settings,
+    pub core: CoreSettings,
     /// The key from which the secrets of all tokens derive.
     pub token_key: TokenKey,
     /// What signs for the authority, if its key is not in [`Self::core`].
@@ -539,7 +539,7 @@ impl Registry {
     /// Handles a listing of all instances. Returns those that must be stopped.
     pub async fn observe(
         &self,
-        found: Vec<Found>,
+        found: Vec<ListedInstance>,
         data: Vec<NodeId>,
         missed: bool,
     ) -> Result<Vec<Instance>, ServiceError> {
@@ -576,7 +576,7 @@ impl Registry {
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
-    pub async fn begin(&self, action: Action) -> Result<Option<Command>, ServiceError> {
+    pub async fn begin(&self, action: Action) -> Result<Option<RuntimeCommand>, ServiceError> {
         let command = self
             .input(move |core, at| core.reconciler().start_action(at, action))
             .await?;

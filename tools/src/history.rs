@@ -10,7 +10,7 @@ use anyhow::Context;
 use axolotl_chain::{Replacement, stored::StoredHistory};
 use axolotl_client::{
     output,
-    registry::{Refusal, RegistryClient},
+    registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::{
     BlockRanges, NodeId, ProcessId,
@@ -33,13 +33,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// One reader, as the registry knows it.
-pub(crate) struct Reader<'a> {
+pub(crate) struct HistoryReader<'a> {
     registry: &'a RegistryClient,
     id: ProcessId,
     node: Option<NodeId>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> HistoryReader<'a> {
     /// Returns a reader of this node's data, or of a backup.
     pub(crate) fn new(registry: &'a RegistryClient, node: Option<NodeId>) -> Self {
         Self {
@@ -131,7 +131,7 @@ pub(crate) fn size_of_block(block: &Replacement) -> usize {
 
 /// Whether the registry will refuse the same call again.
 fn is_final(error: &anyhow::Error) -> bool {
-    let refusal = error.downcast_ref::<Refusal>();
+    let refusal = error.downcast_ref::<RegistryRefusal>();
     refusal.is_some_and(|refusal| {
         refusal.code.is_client_error() && refusal.code != StatusCode::REQUEST_TIMEOUT
     })
@@ -140,7 +140,7 @@ fn is_final(error: &anyhow::Error) -> bool {
 /// Whether the registry does not know the path.
 pub(crate) fn is_absent(error: &anyhow::Error) -> bool {
     error
-        .downcast_ref::<Refusal>()
+        .downcast_ref::<RegistryRefusal>()
         .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)
 }
 

@@ -153,8 +153,8 @@ pub fn run(args: KeysArgs) -> anyhow::Result<ExitCode> {
             check_data_dir(&args.data_dir)?;
             show(&args)?;
         }
-        KeysCommand::Encrypt(args) => change(&args, Change::Encrypt)?,
-        KeysCommand::Decrypt(args) => change(&args, Change::Decrypt)?,
+        KeysCommand::Encrypt(args) => change(&args, KeyFileChange::Encrypt)?,
+        KeysCommand::Decrypt(args) => change(&args, KeyFileChange::Decrypt)?,
         KeysCommand::Rotate(args) => rotate(&args)?,
     }
     Ok(ExitCode::SUCCESS)
@@ -197,12 +197,12 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
 
 /// What is done with the file of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum KeyFileChange {
     Encrypt,
     Decrypt,
 }
 
-fn change(args: &ChangeArgs, change: Change) -> anyhow::Result<()> {
+fn change(args: &ChangeArgs, change: KeyFileChange) -> anyhow::Result<()> {
     let path = match &args.key_file {
         Some(path) => path.clone(),
         None => {
@@ -213,20 +213,20 @@ fn change(args: &ChangeArgs, change: Change) -> anyhow::Result<()> {
     let name = || path.display().to_string();
     let text = Zeroizing::new(user_file::read(&path).with_context(name)?);
     match (key_file::is_encrypted(&text), change) {
-        (true, Change::Encrypt) => bail!(
+        (true, KeyFileChange::Encrypt) => bail!(
             "{}: the key is encrypted already; decrypt it first to change its password",
             name()
         ),
-        (false, Change::Decrypt) => bail!("{}: the key is not encrypted", name()),
+        (false, KeyFileChange::Decrypt) => bail!("{}: the key is not encrypted", name()),
         _ => {}
     }
     let password = match change {
-        Change::Encrypt => args.password.new_password(&name())?,
-        Change::Decrypt => args.password.existing(&name())?,
+        KeyFileChange::Encrypt => args.password.new_password(&name())?,
+        KeyFileChange::Decrypt => args.password.existing(&name())?,
     };
     let (old, new) = match change {
-        Change::Encrypt => (None, Some(password.as_str())),
-        Change::Decrypt => (Some(password.as_str()), None),
+        KeyFileChange::Encrypt => (None, Some(password.as_str())),
+        KeyFileChange::Decrypt => (Some(password.as_str()), None),
     };
     let public = if args.key_file.is_some() {
         let key = key_file::read(&text, old).with_context(name)?;
@@ -236,12 +236,12 @@ fn change(args: &ChangeArgs, change: Change) -> anyhow::Result<()> {
         DataDir::change_key_password(&args.data_dir, old, new)?.public_key
     };
     output::print(&match change {
-        Change::Encrypt => format!(
+        KeyFileChange::Encrypt => format!(
             "{}: the key {public} is encrypted now. Name the file with its password in KEY_PASSWORD_FILE, and keep a \
              copy of the password: without it the key is lost.\n",
             name()
         ),
-        Change::Decrypt => format!("{}: the key {public} is in clear now.\n", name()),
+        KeyFileChange::Decrypt => format!("{}: the key {public} is in clear now.\n", name()),
     })
 }
 

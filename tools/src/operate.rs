@@ -21,7 +21,7 @@ use anyhow::{bail, ensure};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
-    registry::{Refusal, RegistryClient},
+    registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::{Notice, StatusResponse};
 use axolotl_settings::Sources;
@@ -205,9 +205,11 @@ impl<'a> Operation<'a> {
                     end => return end,
                 },
                 Err(error)
-                    if error.downcast_ref::<Refusal>().is_some_and(|refusal| {
-                        refusal.code == reqwest::StatusCode::UNAUTHORIZED
-                    }) =>
+                    if error
+                        .downcast_ref::<RegistryRefusal>()
+                        .is_some_and(|refusal| {
+                            refusal.code == reqwest::StatusCode::UNAUTHORIZED
+                        }) =>
                 {
                     return Progress::pending(error.to_string());
                 }

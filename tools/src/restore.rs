@@ -35,7 +35,7 @@ use axolotl_settings::value;
 use clap::{Args, value_parser};
 
 use self::{
-    claims::Claims, history::Pending, pipeline::Prepared, revive::Decision, target::Target,
+    claims::MountedClaims, history::Pending, pipeline::Prepared, revive::Decision, target::Target,
     timeline::TimelineName,
 };
 use crate::{
@@ -155,7 +155,10 @@ pub async fn run(
     mut settings: Settings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    let target = match (args.claims.as_deref().map(Claims::under), &args.unpack) {
+    let target = match (
+        args.claims.as_deref().map(MountedClaims::under),
+        &args.unpack,
+    ) {
         (Some(claims), _) => {
             claims.direct(&mut args, &mut settings.sources);
             Target::Claims(claims)

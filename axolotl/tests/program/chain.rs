@@ -26,7 +26,7 @@ use axolotl_ledger::{
     next_base_fee, state::account_key,
 };
 use axolotl_storage::DataDir;
-use axolotl_txpool::{Origin, SenderState, TxPool, TxPoolLimits};
+use axolotl_txpool::{SenderState, TxOrigin, TxPool, TxPoolLimits};
 use serde_json::{Value, json};
 
 use crate::harness::{Start, locks_held};
@@ -152,7 +152,7 @@ impl Solo {
                     balance: account.balance,
                     ..SenderState::default()
                 };
-                pool.add(tx, Origin::Local, sender)?;
+                pool.add(tx, TxOrigin::Local, sender)?;
             }
             let base_fee = next_base_fee(&head.header, &spec.genesis_params());
             let attributes = BlockAttributes {

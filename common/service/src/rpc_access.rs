@@ -193,7 +193,7 @@ struct JwtHeader {
 
 /// The claims that count.
 #[derive(Deserialize)]
-struct Claims {
+struct JwtClaims {
     /// When the token was made, seconds since 1970.
     iat: Option<f64>,
     /// When it ends, seconds since 1970.
@@ -216,7 +216,7 @@ impl JwtSecret {
         if header.alg != "HS256" {
             return Err(Unauthorized::Wrong);
         }
-        let claims: Claims = part(claims).ok_or(Unauthorized::Wrong)?;
+        let claims: JwtClaims = part(claims).ok_or(Unauthorized::Wrong)?;
         let made = claims.iat.ok_or(Unauthorized::NoTime)?;
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = now.as_secs_f64();

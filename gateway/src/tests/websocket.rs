@@ -97,7 +97,7 @@ async fn blocks_and_logs_are_reported_once_whichever_node_fails() {
     // It is behind, and not asked until it has what clients know.
     let third = Node::start(1);
     client.gateway.relay.nodes.follow(
-        [crate::nodes::Place {
+        [crate::nodes::NodeEndpoints {
             name: "third".to_owned(),
             urls: vec![format!("http://{}", third.address)],
             peer_id: None,

@@ -23,7 +23,7 @@ use axolotl_ledger::{
     state::{Branch, BranchKey},
 };
 use axolotl_storage::state_store::{
-    Base, Changed, LogTerm, Order, Past, Pending, Reverse, StateStore, StoreError, TxPlace,
+    Base, Changed, LogTerm, Order, Past, Pending, Reverse, StateStore, StoreError, TxPosition,
     diff_bytes,
 };
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -313,7 +313,7 @@ impl Layers {
     }
 
     /// See [`Base::possible_places`].
-    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<TxPlace>, StoreError> {
+    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
         let inner = self.read();
         if let Some(found) = inner
             .layers()
@@ -373,10 +373,10 @@ impl Layers {
     pub(super) fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPlace>,
+        places: Range<TxPosition>,
         order: Order,
         most: usize,
-    ) -> Result<Option<(u64, Vec<TxPlace>)>, StoreError> {
+    ) -> Result<Option<(u64, Vec<TxPosition>)>, StoreError> {
         let inner = self.read();
         let Some(from) = inner.base().addresses_from() else {
             return Ok(None);

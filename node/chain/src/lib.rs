@@ -110,7 +110,7 @@ pub use lineage::{Lineage, TrustedBlock};
 pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
 pub use prune::{MIN_BLOCKS, prune_blocks, prune_bytes};
-pub use reader::{BlockReader, LogPlace};
+pub use reader::{BlockReader, LogPosition};
 pub use recovery::{Activated, RecordError, RecoveryRecords, Staged};
 pub use repair::{Repairs, Replacement};
 pub use rewind::rewind_chain;

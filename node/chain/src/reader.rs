@@ -26,7 +26,7 @@ pub(super) const FEW_TRANSACTIONS: usize = 8;
 
 /// The position of a log in its block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogPlace {
+pub struct LogPosition {
     /// Index of its transaction.
     pub transaction_index: usize,
     /// Hash of its transaction.
@@ -171,7 +171,7 @@ impl BlockReader {
     pub fn visit_logs<B>(
         &self,
         wanted: impl Fn(&Log) -> bool,
-        mut visit: impl FnMut(LogPlace, &Log) -> ControlFlow<B>,
+        mut visit: impl FnMut(LogPosition, &Log) -> ControlFlow<B>,
     ) -> Result<Option<B>, StorageError> {
         let mut first_log = 0_u64;
         let mut visit_receipt =
@@ -183,7 +183,7 @@ impl BlockReader {
                     .filter(|&(log, _)| wanted(log))
                     .find_map(|(log, log_index)| {
                         let transaction_hash = *known.get_or_insert_with(hash);
-                        let place = LogPlace {
+                        let place = LogPosition {
                             transaction_index,
                             transaction_hash,
                             log_index,

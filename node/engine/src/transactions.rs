@@ -27,7 +27,7 @@ use axolotl_metrics::spans::Spans;
 use axolotl_network::{
     Fault, MessageToken, Network, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
 };
-use axolotl_txpool::{Origin, Recovered, SenderState, TxPool, TxPoolError};
+use axolotl_txpool::{Recovered, SenderState, TxOrigin, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
 use self::early::Early;
@@ -197,7 +197,7 @@ impl Transactions {
     fn pool(&self, tx: Tx) -> Result<(), TxPoolError> {
         let sender = self.sender_state(tx.sender());
         let (hash, from) = (tx.hash(), tx.sender());
-        let added = self.txpool.add(tx, Origin::Peer, sender);
+        let added = self.txpool.add(tx, TxOrigin::Peer, sender);
         if added.as_ref().is_ok_and(|added| !added.executable) {
             self.txpool.advance(&from, self.sender_state(from));
         }
@@ -395,7 +395,7 @@ impl Readmission {
         let params = chain.next_params();
         for tx in std::mem::take(&mut self.later) {
             let sender = sender_state(&params, &*state, tx.sender());
-            match txpool.add(Arc::clone(&tx), Origin::Returned, sender) {
+            match txpool.add(Arc::clone(&tx), TxOrigin::Returned, sender) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
                 Err(error) if error.may_pass() => self.later.push(tx),
                 Err(error) => {

@@ -72,7 +72,7 @@ pub struct MessageToken {
 
 /// The node's validation result for a gossip message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum GossipValidation {
     Accept,
     Ignore,
     Reject,
@@ -232,7 +232,7 @@ pub(crate) enum Command {
     PublishTransactions(Vec<u8>),
     PublishRecord(Vec<u8>),
     SendTransactions(PublicKey, Vec<Bytes>),
-    Judge(MessageToken, Verdict),
+    Judge(MessageToken, GossipValidation),
     AcceptHeartbeat(MessageToken),
     RequestBlocks {
         peer: PublicKey,
@@ -396,7 +396,11 @@ impl Network {
     /// Accepts a message: it is relayed to further peers, unless its author reached all of them.
     pub fn accept(&self, token: MessageToken) {
         let queue = self.queue_to_accept(&token);
-        let _ = self.put(queue, Command::Judge(token, Verdict::Accept), "verdict");
+        let _ = self.put(
+            queue,
+            Command::Judge(token, GossipValidation::Accept),
+            "verdict",
+        );
     }
 
     /// Accepts a heartbeat of consensus. It counts as a sign of life of the peer that brought it, in place of a ping.
@@ -425,13 +429,13 @@ impl Network {
     /// Ignores a message that is valid but not useful (too old, of an unknown epoch): it is not
     /// relayed, and no peer is charged.
     pub fn ignore(&self, token: MessageToken) {
-        let verdict = Command::Judge(token, Verdict::Ignore);
+        let verdict = Command::Judge(token, GossipValidation::Ignore);
         let _ = self.put(&self.verdicts, verdict, "verdict");
     }
 
     /// Rejects an invalid message: it is not relayed, and the peer that relayed it is charged.
     pub fn reject(&self, token: MessageToken) {
-        let _ = self.offer(Command::Judge(token, Verdict::Reject), "verdict");
+        let _ = self.offer(Command::Judge(token, GossipValidation::Reject), "verdict");
     }
 
     /// Asks a peer for up to `count` blocks from `from` on. They are in the order of the answer, no

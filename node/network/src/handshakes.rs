@@ -29,7 +29,7 @@ const _: () = assert!(MAX_PENDING_STRANGERS < MAX_PENDING_INCOMING as usize);
 /// There is no place for a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many pending handshakes from {0}")]
-struct NoPlace(IpAddr);
+struct TooManyHandshakes(IpAddr);
 
 /// A behaviour that refuses inbound connections and does nothing else.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Handshakes {
         }
     }
 
-    fn check(&self, from: IpAddr) -> Result<(), NoPlace> {
+    fn check(&self, from: IpAddr) -> Result<(), TooManyHandshakes> {
         let same = self.pending.values().filter(|other| **other == from);
         let strangers = self
             .pending
@@ -63,7 +63,7 @@ impl Handshakes {
         let is_full = same.count() >= MAX_PENDING_PER_ADDRESS
             || !self.known.contains_key(&from) && strangers.count() >= MAX_PENDING_STRANGERS;
         match is_full {
-            true => Err(NoPlace(from)),
+            true => Err(TooManyHandshakes(from)),
             false => Ok(()),
         }
     }

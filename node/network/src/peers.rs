@@ -155,7 +155,7 @@ impl Peer {
 
 /// A change that is reported to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum PeerChange {
     Connected(PublicKey),
     Disconnected(PublicKey),
 }
@@ -688,7 +688,7 @@ impl Peers {
     }
 
     /// Returns the peers that were connected or disconnected since the last call.
-    pub(crate) fn changes(&mut self, now: Instant) -> Vec<Change> {
+    pub(crate) fn changes(&mut self, now: Instant) -> Vec<PeerChange> {
         let mut changes = Vec::new();
         for (key, peer) in &mut self.map {
             let alive = peer.alive(now);
@@ -696,9 +696,9 @@ impl Peers {
                 peer.announced = alive;
                 self.changed = true;
                 changes.push(if alive {
-                    Change::Connected(*key)
+                    PeerChange::Connected(*key)
                 } else {
-                    Change::Disconnected(*key)
+                    PeerChange::Disconnected(*key)
                 });
             }
         }

@@ -26,14 +26,14 @@ use super::{
     codec::{SyncResponse, decode_transactions},
     events::EventSender,
     guard::GuardedEvent,
-    handle::{Command, Verdict},
+    handle::{Command, GossipValidation},
     identity::{is_loopback, peer_id, public_key},
     limits::{
         BOOK_INTERVAL, MAX_RECORD_MESSAGE_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES,
         MAX_TRANSACTIONS_PER_MESSAGE, QUIET_BEFORE_CLOSE,
     },
     metrics::Metrics,
-    peers::{Change, Peers, Traffic},
+    peers::{PeerChange, Peers, Traffic},
     pings::PingEvent,
 };
 
@@ -196,18 +196,18 @@ impl Service {
         self.parts.swarm.behaviour_mut()
     }
 
-    fn judge(&mut self, token: &MessageToken, verdict: Verdict) {
+    fn judge(&mut self, token: &MessageToken, verdict: GossipValidation) {
         let acceptance = match verdict {
-            Verdict::Accept => gossipsub::MessageAcceptance::Accept,
-            Verdict::Ignore => gossipsub::MessageAcceptance::Ignore,
-            Verdict::Reject => gossipsub::MessageAcceptance::Reject,
+            GossipValidation::Accept => gossipsub::MessageAcceptance::Accept,
+            GossipValidation::Ignore => gossipsub::MessageAcceptance::Ignore,
+            GossipValidation::Reject => gossipsub::MessageAcceptance::Reject,
         };
         // `false`: judged too late to be passed on.
         self.behaviour()
             .gossip
             .inner
             .report_message_validation_result(&token.id, &token.source, acceptance);
-        if verdict == Verdict::Reject
+        if verdict == GossipValidation::Reject
             && let Some(key) = public_key(&token.source)
         {
             self.charge(&key, Fault::InvalidMessage);
@@ -222,8 +222,8 @@ impl Service {
         self.has_heartbeat = true;
         // Gossip announces only what is accepted.
         match token.is_direct && self.parts.peers.relays_in_doubt(&from) {
-            true => self.judge(token, Verdict::Ignore),
-            false => self.judge(token, Verdict::Accept),
+            true => self.judge(token, GossipValidation::Ignore),
+            false => self.judge(token, GossipValidation::Accept),
         }
         self.close_duplicates(Instant::now());
     }
@@ -331,12 +331,12 @@ impl Service {
     pub(super) fn announce_changes(&mut self, now: Instant) {
         for change in self.parts.peers.changes(now) {
             match change {
-                Change::Connected(key) => {
+                PeerChange::Connected(key) => {
                     tracing::info!(peer = %key, "peer connected");
                     self.parts.metrics.peers.inc();
                     self.parts.events.offer(NetworkEvent::Connected(key));
                 }
-                Change::Disconnected(key) => {
+                PeerChange::Disconnected(key) => {
                     tracing::info!(peer = %key, "peer disconnected");
                     self.parts.metrics.peers.dec();
                     self.parts.events.offer(NetworkEvent::Disconnected(key));
@@ -556,7 +556,7 @@ impl Service {
             None
         };
         if let Some(fault) = fault {
-            self.judge(&token, Verdict::Ignore);
+            self.judge(&token, GossipValidation::Ignore);
             self.charge(&from, fault);
             return;
         }
@@ -575,7 +575,7 @@ impl Service {
                 token: token.clone(),
             };
             if !self.parts.events.offer(event) {
-                self.judge(&token, Verdict::Ignore);
+                self.judge(&token, GossipValidation::Ignore);
             }
             return;
         }
@@ -594,7 +594,7 @@ impl Service {
             }
             Err(error) => {
                 tracing::debug!(peer = %from, %error, "malformed transactions");
-                self.judge(&token, Verdict::Ignore);
+                self.judge(&token, GossipValidation::Ignore);
                 self.charge(&from, Fault::Garbage);
             }
         }

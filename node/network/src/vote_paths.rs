@@ -46,7 +46,7 @@ pub const RESTART_INTERVAL: Duration = Duration::from_secs(60);
 pub const RESTART_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// A vote of this node: its epoch and height.
-pub type Place = (Epoch, Height);
+pub type VotePosition = (Epoch, Height);
 
 /// Observations of one other validator.
 #[derive(Clone, Debug)]
@@ -60,14 +60,14 @@ pub struct Seen {
     pub missing_since: Option<Instant>,
     /// When its last status came, and the highest vote of this node in it. `None` while it does not count: the
     /// validator is in another epoch, or has sent no status yet.
-    pub holds: Option<(Instant, Option<Place>)>,
+    pub holds: Option<(Instant, Option<VotePosition>)>,
 }
 
 /// Observations at one time.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The last vote of this node and when it was signed, if it votes.
-    pub signed: Option<(Place, Instant)>,
+    pub signed: Option<(VotePosition, Instant)>,
     /// When the last vote of any validator arrived or was signed. `None` once there is one for a height that is not decided.
     pub quiet_since: Option<Instant>,
     /// Validators that make a quorum.
@@ -78,7 +78,7 @@ pub struct View {
 
 /// A repair step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum RepairStep {
     /// Announce the subscriptions to this peer again.
     Announce(PublicKey),
     /// Close all connections to this peer and dial it.
@@ -93,7 +93,7 @@ struct Path {
     /// Start of the current connection.
     connected: Option<Instant>,
     /// A vote that its status should show, and when it was signed.
-    wanted: Option<(Place, Instant)>,
+    wanted: Option<(VotePosition, Instant)>,
     /// When the chain was last seen idle with a vote of it missing.
     excused: Option<Instant>,
     /// Time since which the path has been in trouble or not connected, across reconnections.
@@ -125,7 +125,7 @@ impl VotePaths {
 
     /// Evaluates the current observations, and returns the steps to perform. To be called about
     /// every half second.
-    pub fn step(&mut self, now: Instant, view: &View) -> Vec<Step> {
+    pub fn step(&mut self, now: Instant, view: &View) -> Vec<RepairStep> {
         let is_other = |key: &PublicKey| view.others.iter().any(|seen| seen.key == *key);
         self.paths.retain(|key, _| is_other(key));
         let mut steps = Vec::new();
@@ -181,7 +181,7 @@ impl VotePaths {
             if due {
                 self.restarted = Some(now);
                 self.restarts = self.restarts.saturating_add(1);
-                return vec![Step::Restart];
+                return vec![RepairStep::Restart];
             }
         }
         steps
@@ -236,7 +236,7 @@ impl Path {
     }
 
     /// Returns the time since which the peer has lacked a vote of this node, by its last status.
-    fn lacking(&mut self, seen: &Seen, signed: Option<(Place, Instant)>) -> Option<Instant> {
+    fn lacking(&mut self, seen: &Seen, signed: Option<(VotePosition, Instant)>) -> Option<Instant> {
         let (Some(signed), Some((status_at, holds))) = (signed, seen.holds) else {
             self.wanted = None;
             return None;
@@ -250,7 +250,7 @@ impl Path {
         shown.then_some(at)
     }
 
-    fn next_step(&mut self, now: Instant, since: Instant, key: PublicKey) -> Option<Step> {
+    fn next_step(&mut self, now: Instant, since: Instant, key: PublicKey) -> Option<RepairStep> {
         let age = now.saturating_duration_since(since);
         let limit = RECONNECT_AFTER
             .saturating_mul(1 << self.reconnections.min(10))
@@ -260,11 +260,11 @@ impl Path {
             self.announced = false;
             // Should the connection be one that is not seen to close.
             self.connected = Some(now);
-            return Some(Step::Reconnect(key));
+            return Some(RepairStep::Reconnect(key));
         }
         if age >= ANNOUNCE_AFTER && !self.announced {
             self.announced = true;
-            return Some(Step::Announce(key));
+            return Some(RepairStep::Announce(key));
         }
         None
     }

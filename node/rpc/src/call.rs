@@ -11,7 +11,7 @@ use super::{
     Answer, Rpc,
     answers::{AnswerBuffer, Reserved},
     error::RpcError,
-    places::{Client, Places},
+    fair_semaphore::{Client, FairSemaphore},
     trace_memory::GrowingMemory,
 };
 
@@ -155,7 +155,7 @@ impl RpcCall {
     /// Runs work that only reads the chain. Clients choose its code, state and header freely, so a panic fails the call alone.
     pub(super) async fn run_contained<T, F>(
         &self,
-        places: &Arc<Places>,
+        places: &Arc<FairSemaphore>,
         work: F,
     ) -> Result<T, RpcError>
     where
@@ -168,7 +168,7 @@ impl RpcCall {
 
     /// The permit stays with the work: a client that disconnects does not free it before the work ends,
     /// at the next check of the deadline.
-    async fn run<T, F>(&self, places: &Arc<Places>, work: F) -> Result<T, RpcError>
+    async fn run<T, F>(&self, places: &Arc<FairSemaphore>, work: F) -> Result<T, RpcError>
     where
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,

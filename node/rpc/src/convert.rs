@@ -3,7 +3,7 @@
 use alloy_consensus::{Header, ReceiptEnvelope, Transaction as _, transaction::Recovered};
 use alloy_primitives::{B256, Bytes, U256};
 use alloy_rpc_types_eth::{Block, BlockTransactions, Header as RpcHeader, Log, Transaction};
-use axolotl_chain::{BlockReader, LogPlace, StoredBlock};
+use axolotl_chain::{BlockReader, LogPosition, StoredBlock};
 use axolotl_ledger::{Receipt, Tx, block::ethereum_size, failures::Failure};
 use serde::{Serialize, Serializer};
 
@@ -90,7 +90,7 @@ impl Serialize for Pending<'_> {
 
 /// Position of logs and receipts in the chain.
 #[derive(Clone, Copy)]
-struct Place {
+struct ChainPosition {
     block_hash: B256,
     block_number: u64,
     block_timestamp: u64,
@@ -98,7 +98,7 @@ struct Place {
     transaction_index: u64,
 }
 
-impl Place {
+impl ChainPosition {
     fn new(header: &Header, block_hash: B256, index: usize, transaction_hash: B256) -> Self {
         Self {
             block_hash,
@@ -177,7 +177,8 @@ pub(super) fn receipt(
     receipt: &Receipt,
     first_log: u64,
 ) -> TransactionReceipt {
-    Place::new(block.header(), block.hash(), index, tx.hash()).receipt(tx, receipt, first_log)
+    ChainPosition::new(block.header(), block.hash(), index, tx.hash())
+        .receipt(tx, receipt, first_log)
 }
 
 /// All receipts of a block. They are made one by one while they are written: a block may hold some
@@ -205,7 +206,7 @@ pub(super) fn one_receipt(
 ) -> Option<TransactionReceipt> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let place = Place::new(&stored.block.header, stored.hash, index, tx.hash());
+    let place = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
     Some(place.receipt(tx, receipt, first_log))
 }
 
@@ -217,13 +218,13 @@ pub(super) fn receipt_around<T>(
 ) -> Option<TransactionReceipt<T>> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let place = Place::new(&stored.block.header, stored.hash, index, tx.hash());
+    let place = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
     Some(place.around(tx, receipt, inner))
 }
 
 /// One log of a block.
-pub(super) fn log(block: &BlockReader, at: LogPlace, log: &alloy_primitives::Log) -> Log {
-    Place::new(
+pub(super) fn log(block: &BlockReader, at: LogPosition, log: &alloy_primitives::Log) -> Log {
+    ChainPosition::new(
         block.header(),
         block.hash(),
         at.transaction_index,
@@ -243,10 +244,10 @@ pub(super) fn logs<'a>(
         .transactions
         .iter()
         .enumerate()
-        .map(|(index, tx)| Place::new(header, stored.hash, index, tx.hash()));
+        .map(|(index, tx)| ChainPosition::new(header, stored.hash, index, tx.hash()));
     places
         .zip(stored.receipts.iter())
-        .flat_map(|(place, receipt): (Place, &Receipt)| {
+        .flat_map(|(place, receipt): (ChainPosition, &Receipt)| {
             receipt.logs.iter().map(move |log| (place, log))
         })
         .zip(0_u64..)

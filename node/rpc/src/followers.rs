@@ -25,7 +25,9 @@ use self::protocol::{
     Announcement, GenesisPart, MAX_BLOCKS, MAX_NEW_BLOCKS, MAX_TIMELINE_RECORDS, SyncRequest,
     decode, encode,
 };
-use super::{Answer, RpcError, RpcLimits, call::RpcCall, params::Params, places::Places};
+use super::{
+    Answer, RpcError, RpcLimits, call::RpcCall, fair_semaphore::FairSemaphore, params::Params,
+};
 
 /// Longest wait for a new block. It ends before the call's deadline by [`ANSWER_TIME`].
 const HEAD_TIMEOUT: Duration = Duration::from_secs(4);
@@ -45,7 +47,7 @@ const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// What all followers share.
 pub(super) struct Followers {
     waiting: Semaphore,
-    bulk: Arc<Places>,
+    bulk: Arc<FairSemaphore>,
     /// The restart and forced records, as of the recovery with this number. Reading them costs more with each recovery.
     timeline: Mutex<(Epoch, Arc<[SignedRecord]>)>,
 }
@@ -54,7 +56,7 @@ impl Followers {
     pub(super) fn new(limits: &RpcLimits) -> Self {
         Self {
             waiting: Semaphore::new(MAX_WAITING.min(limits.max_connections / 2)),
-            bulk: Places::new(MAX_BULK),
+            bulk: FairSemaphore::new(MAX_BULK),
             timeline: Mutex::default(),
         }
     }

@@ -6,7 +6,7 @@ use std::{mem, sync::Arc, thread, time::Duration};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::places::{Client, Place, Places};
+use crate::fair_semaphore::{Client, FairPermit, FairSemaphore};
 
 /// Jobs that wait for a thread or are being done; further ones wait for a place, each address in turn. A job is delayed by at
 /// most so many others: some milliseconds.
@@ -18,14 +18,14 @@ const GATHER_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) struct Groups<J, R> {
     /// Returns a result for each job, in their order.
     work: fn(Vec<J>) -> Vec<R>,
-    places: Arc<Places>,
+    places: Arc<FairSemaphore>,
     queue: Mutex<Queue<J, R>>,
 }
 
 struct Queue<J, R> {
     jobs: Vec<J>,
     /// Each with a place for each of its jobs.
-    callers: Vec<(oneshot::Sender<Vec<R>>, Vec<Place>)>,
+    callers: Vec<(oneshot::Sender<Vec<R>>, Vec<FairPermit>)>,
     /// Threads that may still be started. While a job waits, at least one runs.
     spare_threads: usize,
 }
@@ -35,7 +35,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
     pub(super) fn new(threads: usize, work: fn(Vec<J>) -> Vec<R>) -> Arc<Self> {
         Arc::new(Self {
             work,
-            places: Places::new(MAX_JOBS),
+            places: FairSemaphore::new(MAX_JOBS),
             queue: Mutex::new(Queue {
                 jobs: Vec::new(),
                 callers: Vec::new(),
@@ -67,7 +67,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
     fn submit(
         self: &Arc<Self>,
         jobs: impl Iterator<Item = J>,
-        places: Vec<Place>,
+        places: Vec<FairPermit>,
     ) -> oneshot::Receiver<Vec<R>> {
         let (caller, results) = oneshot::channel();
         let needs_thread = {

@@ -27,6 +27,7 @@ mod debug;
 mod dispatch;
 mod eth;
 mod export;
+mod fair_semaphore;
 pub mod followers;
 mod forward;
 #[doc(hidden)]
@@ -39,7 +40,6 @@ mod metrics;
 mod otterscan;
 mod own;
 mod params_budget;
-mod places;
 mod receipt_proof;
 mod records;
 mod response;
@@ -87,8 +87,8 @@ pub use metrics::{ReadTimes, RpcMetrics};
 
 use answers::{AnswerBudget, AnswerBuffer};
 use eth::fees::TipCache;
+use fair_semaphore::FairSemaphore;
 use params_budget::ParamsBudget;
-use places::Places;
 
 /// Limits on the resources that clients use. A busy honest client does not reach the defaults.
 #[derive(Clone, Debug)]
@@ -263,10 +263,10 @@ struct Rpc {
     filters: Filters<broadcast::Receiver<Tx>>,
     tips: Mutex<TipCache>,
     connections: Arc<Connections>,
-    heavy: Arc<Places>,
-    traces: Arc<Places>,
-    merged: Arc<Places>,
-    reads: Arc<Places>,
+    heavy: Arc<FairSemaphore>,
+    traces: Arc<FairSemaphore>,
+    merged: Arc<FairSemaphore>,
+    reads: Arc<FairSemaphore>,
     admissions: Arc<eth::send::Admissions>,
     burst_permits: Arc<tokio::sync::Semaphore>,
     bodies: BodyBudget,
@@ -292,7 +292,7 @@ impl Rpc {
         let bodies = BodyBudget::new(limits.max_bodies_bytes, 0);
         let connections = Connections::new(ConnectionLimits::total(limits.max_connections));
         let answers = AnswerBudget::new(limits.max_answers_bytes, Arc::clone(&connections));
-        let merged = Places::new(merged::places(limits));
+        let merged = FairSemaphore::new(merged::places(limits));
         let websockets = SocketPlaces::new(limits.max_websockets);
         let subscriptions = Subscriptions::new(Arc::clone(&answers), limits.max_subscription_lag);
         let sockets = SocketServer::new(SocketConfig {
@@ -313,10 +313,10 @@ impl Rpc {
             filters: Filters::default(),
             tips: Mutex::default(),
             connections,
-            heavy: Places::new(heavy),
-            traces: Places::new(heavy.div_ceil(2)),
+            heavy: FairSemaphore::new(heavy),
+            traces: FairSemaphore::new(heavy.div_ceil(2)),
             merged,
-            reads: Places::new(reads),
+            reads: FairSemaphore::new(reads),
             admissions: groups::Groups::new(heavy / 2, eth::send::admit),
             burst_permits: eth::send::burst_permits(),
             bodies,

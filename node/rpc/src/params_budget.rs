@@ -6,8 +6,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     error::RpcError,
+    fair_semaphore::{Client, FairSemaphore},
     params::{MAX_DECODED_BYTES, Params},
-    places::{Client, Places},
 };
 
 /// Bytes for all calls together: two of the largest.
@@ -19,7 +19,7 @@ const FREE_DECODED_BYTES: u32 = 16 << 10;
 pub(crate) struct ParamsBudget {
     bytes: Semaphore,
     /// One call at a time waits for bytes, each address in turn.
-    queue: Arc<Places>,
+    queue: Arc<FairSemaphore>,
 }
 
 impl ParamsBudget {
@@ -27,7 +27,7 @@ impl ParamsBudget {
     pub(crate) fn new() -> Self {
         Self {
             bytes: Semaphore::new(BUDGET_BYTES),
-            queue: Places::new(1),
+            queue: FairSemaphore::new(1),
         }
     }
 

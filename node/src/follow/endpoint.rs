@@ -45,7 +45,7 @@ pub(super) enum Trouble {
     #[error("refuses the token: {message}; check FOLLOW_TOKEN_FILE")]
     Unauthorized { message: String },
     #[error("refuses: {}", .0.message)]
-    Refused(Refusal),
+    Refused(UpstreamRpcError),
     #[error("sends more than was asked for")]
     TooLarge,
     #[error("sends malformed responses")]
@@ -64,7 +64,7 @@ pub(super) enum Trouble {
 
 /// A JSON-RPC error, in a form that can be shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct UpstreamRpcError {
     pub(super) code: i64,
     pub(super) message: String,
     pub(super) reason: Option<String>,
@@ -190,7 +190,10 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn outcome<'a>(&self, response: Response<'a>) -> Result<&'a RawValue, Refusal> {
+    pub(super) fn outcome<'a>(
+        &self,
+        response: Response<'a>,
+    ) -> Result<&'a RawValue, UpstreamRpcError> {
         #[derive(Deserialize)]
         struct Data {
             reason: String,
@@ -204,7 +207,7 @@ impl Endpoint {
             return Ok(response.result.unwrap_or(RawValue::NULL));
         };
         let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
-        Err(Refusal {
+        Err(UpstreamRpcError {
             code,
             message: self.quote(message.as_bytes()),
             reason: data

@@ -340,13 +340,13 @@ where
             match answer {
                 Ok(response) => {
                     backoff.reset();
-                    let wished = Duration::from_millis(response.heartbeat_interval_ms)
+                    let requested = Duration::from_millis(response.heartbeat_interval_ms)
                         .clamp(MIN_HEARTBEAT_INTERVAL, MAX_HEARTBEAT_INTERVAL);
                     tracing::info!(node = %response.node_id, "registered: {}", response.message);
                     self.admitted.send_replace(true);
                     self.label.send_replace(response.node_id.clone());
                     self.tell(PresenceUpdate::Registered(Box::new(response)));
-                    return Ok(self.interval.unwrap_or(wished));
+                    return Ok(self.interval.unwrap_or(requested));
                 }
                 Err(error) if is_refused(&error) => {
                     let since = *refused_since.get_or_insert_with(Instant::now);
@@ -444,10 +444,10 @@ impl LoggedCause {
 }
 
 /// The pause before the next heartbeat: the node's own, or a shorter one that the registry asks for.
-fn pause_before(own: Duration, wished_ms: u64) -> Duration {
-    match wished_ms {
+fn pause_before(own: Duration, requested_ms: u64) -> Duration {
+    match requested_ms {
         0 => own,
-        wished => own.min(Duration::from_millis(wished).max(MIN_HEARTBEAT_INTERVAL)),
+        requested => own.min(Duration::from_millis(requested).max(MIN_HEARTBEAT_INTERVAL)),
     }
 }
 
@@ -465,8 +465,12 @@ mod tests {
             (ms(5_000), 60_000, ms(5_000)),
             (ms(20), 200, ms(20)),
         ];
-        for (own, wished, expected) in table {
-            assert_eq!(pause_before(own, wished), expected, "{own:?}, {wished}");
+        for (own, requested, expected) in table {
+            assert_eq!(
+                pause_before(own, requested),
+                expected,
+                "{own:?}, {requested}"
+            );
         }
     }
 

@@ -16,7 +16,7 @@ pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec
     let offer = |offer: HistoryOffer| {
         Some(Offer {
             holds: offer.holds?,
-            source: Arc::new(Reader {
+            source: Arc::new(HistoryReaderLink {
                 client: client.clone(),
                 id: offer.reader,
                 node: offer.node,
@@ -26,13 +26,13 @@ pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec
     readers.into_iter().filter_map(offer).collect()
 }
 
-struct Reader {
+struct HistoryReaderLink {
     client: RegistryClient,
     id: ProcessId,
     node: Option<NodeId>,
 }
 
-impl fmt::Display for Reader {
+impl fmt::Display for HistoryReaderLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.node {
             Some(node) => write!(f, "the data of {node} ({})", self.id),
@@ -49,7 +49,7 @@ fn decode<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, SourceError> {
     T::try_from_slice(bytes).map_err(|error| failed(CallError::unreadable(&error)))
 }
 
-impl Reader {
+impl HistoryReaderLink {
     async fn ask<T: BorshDeserialize>(&self, request: StoredRequest) -> Result<T, SourceError> {
         let request = borsh::to_vec(&request).expect("writing to a Vec does not fail");
         decode(
@@ -62,7 +62,7 @@ impl Reader {
     }
 }
 
-impl Source for Reader {
+impl Source for HistoryReaderLink {
     fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
         Box::pin(async move {
             let blocks: Vec<ServedBlock> = self.ask(StoredRequest::Blocks(first, count)).await?;

@@ -34,7 +34,7 @@ pub struct Sorter {
     /// The records that are in no run yet.
     records: Vec<u8>,
     /// Where they lie.
-    places: Vec<Place>,
+    places: Vec<RecordSpan>,
     /// The runs, one after the other.
     file: Option<Arc<File>>,
     /// Where each run ends.
@@ -43,7 +43,7 @@ pub struct Sorter {
 
 /// A record in memory: from `start` on the key, from `value` to `end` the value.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct RecordSpan {
     start: usize,
     value: usize,
     end: usize,
@@ -74,14 +74,14 @@ impl Sorter {
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
         let start = self.records.len();
         let length = key.len() + value.len();
-        let taken = start + length + self.places.len() * size_of::<Place>();
+        let taken = start + length + self.places.len() * size_of::<RecordSpan>();
         if !self.places.is_empty() && taken > self.run_bytes {
             self.write_run()?;
             return self.push(key, value);
         }
         self.records.extend_from_slice(key);
         self.records.extend_from_slice(value);
-        self.places.push(Place {
+        self.places.push(RecordSpan {
             start,
             value: start + key.len(),
             end: start + length,
@@ -153,9 +153,9 @@ impl Sorter {
     /// Writes the records in memory in the order of their keys, and forgets them.
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let records = &self.records;
-        let key = |place: &Place| &records[place.start..place.value];
+        let key = |place: &RecordSpan| &records[place.start..place.value];
         self.places.sort_by(|a, b| key(a).cmp(key(b)));
-        for Place { start, value, end } in &self.places {
+        for RecordSpan { start, value, end } in &self.places {
             out.write_all(&(value - start).to_le_bytes())?;
             out.write_all(&(end - value).to_le_bytes())?;
             out.write_all(&records[*start..*end])?;

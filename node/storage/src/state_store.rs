@@ -51,7 +51,7 @@ use super::{
 };
 
 pub use self::{
-    addresses::{AddressKey, Order, TxPlace},
+    addresses::{AddressKey, Order, TxPosition},
     base::Base,
     history::{Changed, MIN_STATE_BLOCKS, Past, Reverse, StateHistory},
     logs::LogTerm,

@@ -53,7 +53,7 @@ pub use counters::PoolCounters;
 pub use dropped::{DropReason, Dropped};
 pub use interrupted::{Interrupted, Standing};
 pub use journal::{JournalFailure, JournalOptions, Recovered};
-pub use limits::{Origin, SenderState, TxPoolError, TxPoolLimits};
+pub use limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
 pub use reserve::Client;
 pub use waiting::{WaitReason, WaitingPage};
@@ -107,7 +107,7 @@ impl TxPool {
     }
 
     /// Returns an empty pool with the journal at `path`, and the contents of the journal. The
-    /// caller [`add`](Self::add)s the transactions again, as [`Origin::Returned`], and passes those
+    /// caller [`add`](Self::add)s the transactions again, as [`TxOrigin::Returned`], and passes those
     /// that are left to [`set_waiting`](Self::set_waiting): the journal keeps them.
     pub fn open(
         spec: Arc<ChainSpec>,
@@ -247,28 +247,28 @@ impl TxPool {
     ///
     /// # Errors
     /// The reason why the transaction was refused, with geth's message.
-    pub fn add(&self, tx: Tx, origin: Origin, sender: SenderState) -> Result<Added, TxPoolError> {
+    pub fn add(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
         let added = self.admit(tx, origin, sender);
         added.inspect_err(|refusal| self.counters.refused(refusal.code()))
     }
 
-    fn admit(&self, tx: Tx, origin: Origin, sender: SenderState) -> Result<Added, TxPoolError> {
+    fn admit(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
         if self.contains(&tx.hash()) {
             return Err(TxPoolError::AlreadyKnown);
         }
         self.check(&tx)?;
-        if matches!(origin, Origin::Local | Origin::Client(_))
+        if matches!(origin, TxOrigin::Local | TxOrigin::Client(_))
             && let Some(journal) = &self.journal
         {
             journal.check()?;
         }
         let added = self.change(|pool| pool.add(Arc::clone(&tx), origin, sender))?;
-        if origin != Origin::Returned
+        if origin != TxOrigin::Returned
             && let Some(journal) = &self.journal
         {
             journal.push_transaction(&tx);
         }
-        self.announce(&added.promoted, origin != Origin::Returned);
+        self.announce(&added.promoted, origin != TxOrigin::Returned);
         Ok(added)
     }
 

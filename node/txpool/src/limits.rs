@@ -65,7 +65,7 @@ impl Default for TxPoolLimits {
 
 /// Source of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum TxOrigin {
     /// A client of this node whose address is unknown.
     Local,
     /// A client of this node, which may use the reserve of its address.

@@ -29,7 +29,7 @@ use super::{
     dropped::{DropReason, DroppedSet},
     heavy_senders::HeavySenders,
     interrupted::{Interrupted, InterruptedSet, Standing},
-    limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
+    limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
     reserve::{Client, Reserve},
@@ -245,7 +245,7 @@ impl Pool {
     pub fn add(
         &mut self,
         tx: Tx,
-        origin: Origin,
+        origin: TxOrigin,
         state: SenderState,
     ) -> Result<Added, TxPoolError> {
         let (sender, nonce, hash) = (tx.sender(), tx.nonce(), tx.hash());
@@ -254,7 +254,7 @@ impl Pool {
         }
         // A peer's transaction may come with a state from before its sender was funded, which must not evict the others.
         let may_be_stale = |known: &SenderState| {
-            origin == Origin::Peer && (state.balance < known.balance || state.role < known.role)
+            origin == TxOrigin::Peer && (state.balance < known.balance || state.role < known.role)
         };
         let is_current = |known: &SenderState| {
             known.nonce < state.nonce || (known.nonce == state.nonce && !may_be_stale(known))
@@ -294,7 +294,7 @@ impl Pool {
         let pooled = Pooled {
             tx: tx.clone(),
             seq: self.seq,
-            is_own: origin != Origin::Peer,
+            is_own: origin != TxOrigin::Peer,
             empty_blocks: 0,
         };
         self.put(pooled, state);
@@ -346,7 +346,7 @@ impl Pool {
     fn check_place(
         &self,
         tx: &Tx,
-        origin: Origin,
+        origin: TxOrigin,
         state: SenderState,
     ) -> Result<Option<Client>, TxPoolError> {
         let empty = Queue {
@@ -400,9 +400,9 @@ impl Pool {
             return Err(TxPoolError::SenderLimit(count));
         }
         match origin {
-            Origin::Local => self.place_for(tx, None, count, is_behind_gap),
-            Origin::Client(client) => self.place_for(tx, Some(client), count, is_behind_gap),
-            Origin::Peer | Origin::Returned => Ok(None),
+            TxOrigin::Local => self.place_for(tx, None, count, is_behind_gap),
+            TxOrigin::Client(client) => self.place_for(tx, Some(client), count, is_behind_gap),
+            TxOrigin::Peer | TxOrigin::Returned => Ok(None),
         }
     }
 

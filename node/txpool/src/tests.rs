@@ -44,7 +44,7 @@ pub(super) fn txpool(limits: TxPoolLimits) -> TxPool {
 }
 
 fn add(pool: &TxPool, tx: &Tx) -> Result<Added, TxPoolError> {
-    pool.add(Arc::clone(tx), Origin::Peer, rich(0))
+    pool.add(Arc::clone(tx), TxOrigin::Peer, rich(0))
 }
 
 pub(super) fn drain(mut best: BestTransactions) -> Vec<Tx> {
@@ -59,7 +59,7 @@ fn places(txs: &[Tx]) -> Vec<(Address, u64)> {
 fn refusals_speak_geths_words() {
     let pool = txpool(limits(100));
     let known = tx(0, 5, 10 * GWEI, GWEI);
-    pool.add(Arc::clone(&known), Origin::Local, rich(5))
+    pool.add(Arc::clone(&known), TxOrigin::Local, rich(5))
         .unwrap();
     let poor = |balance: u128| SenderState {
         nonce: 5,
@@ -106,27 +106,30 @@ fn refusals_speak_geths_words() {
         (blob.sign(), rich(5), "intrinsic gas too low"),
     ];
     for (tx, state, words) in cases {
-        let error = pool.add(tx, Origin::Local, state).unwrap_err().to_string();
+        let error = pool
+            .add(tx, TxOrigin::Local, state)
+            .unwrap_err()
+            .to_string();
         assert!(error.starts_with(words), "{error:?}, expected {words:?}");
     }
     // Enough for one, not for two.
     let two = [tx(2, 5, GWEI, GWEI), tx(2, 6, GWEI, GWEI)];
     let balance = 30_000 * GWEI;
-    pool.add(Arc::clone(&two[0]), Origin::Local, poor(balance))
+    pool.add(Arc::clone(&two[0]), TxOrigin::Local, poor(balance))
         .unwrap();
     let error = pool
-        .add(Arc::clone(&two[1]), Origin::Local, poor(balance))
+        .add(Arc::clone(&two[1]), TxOrigin::Local, poor(balance))
         .unwrap_err();
     assert!(
         error.to_string().contains("queued cost 21000000000001"),
         "{error}"
     );
     for nonce in 6..13 {
-        pool.add(tx(0, nonce, GWEI, GWEI), Origin::Local, rich(5))
+        pool.add(tx(0, nonce, GWEI, GWEI), TxOrigin::Local, rich(5))
             .unwrap();
     }
     let error = pool
-        .add(tx(0, 13, GWEI, GWEI), Origin::Local, rich(5))
+        .add(tx(0, 13, GWEI, GWEI), TxOrigin::Local, rich(5))
         .unwrap_err();
     assert!(
         error.to_string().starts_with("account limit exceeded"),
@@ -252,7 +255,7 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     let client = |from, nonce, tip: u128| {
         let tx = tx(from, nonce, 9 * GWEI, tip * GWEI);
         pool.check_room(tx.raw(), None)?;
-        pool.add(tx, Origin::Local, rich(0)).map(drop)
+        pool.add(tx, TxOrigin::Local, rich(0)).map(drop)
     };
     // Until half of them are taken, everything is.
     client(0, 0, 1).unwrap();
@@ -295,7 +298,7 @@ fn a_pool_without_room_admits_what_closes_a_gap() {
     assert_eq!(pool.check_room(closing.raw(), None), Err(TxPoolError::Full));
     add(&pool, &cheap(8, 1)).unwrap();
     pool.check_room(closing.raw(), None).unwrap();
-    let local = |tx: &Tx| pool.add(tx.clone(), Origin::Local, rich(0));
+    let local = |tx: &Tx| pool.add(tx.clone(), TxOrigin::Local, rich(0));
     assert_eq!(local(&other), Err(TxPoolError::Full));
     assert_eq!(local(&closing).unwrap().promoted.len(), 2);
     assert_eq!(pool.check_room(other.raw(), None), Err(TxPoolError::Full));
@@ -467,12 +470,12 @@ fn what_blocks_pass_over_is_found() {
     let pool = txpool(limits(100));
     let txs: Vec<Tx> = (0..6).map(|from| tx(from, 0, 9 * GWEI, GWEI)).collect();
     for (tx, origin) in txs.iter().zip([
-        Origin::Peer,
-        Origin::Local,
-        Origin::Returned,
-        Origin::Peer,
-        Origin::Local,
-        Origin::Local,
+        TxOrigin::Peer,
+        TxOrigin::Local,
+        TxOrigin::Returned,
+        TxOrigin::Peer,
+        TxOrigin::Local,
+        TxOrigin::Local,
     ]) {
         pool.add(Arc::clone(tx), origin, rich(0)).unwrap();
     }
@@ -555,7 +558,7 @@ fn returned_transactions_are_not_announced() {
     let pool = txpool(limits(100));
     let mut new = pool.subscribe_new();
     let tx = tx(0, 0, 9 * GWEI, GWEI);
-    pool.add(Arc::clone(&tx), Origin::Returned, rich(0))
+    pool.add(Arc::clone(&tx), TxOrigin::Returned, rich(0))
         .unwrap();
     assert!(new.try_recv().is_err());
     assert_eq!(pool.get(&tx.hash()), Some(tx));
@@ -567,14 +570,14 @@ fn transactions_of_an_account_that_lost_its_role_leave_the_pool() {
     let with = |role| SenderState { role, ..rich(0) };
     let waiting = tx(0, 0, 10 * GWEI, GWEI);
     let sender = waiting.sender();
-    let refused = pool.add(Arc::clone(&waiting), Origin::Local, with(Role::Nobody));
+    let refused = pool.add(Arc::clone(&waiting), TxOrigin::Local, with(Role::Nobody));
     let refused = refused.unwrap_err();
     let expected = TransactionError::SenderNotPermitted { sender };
     assert_eq!(refused, TxPoolError::Invalid(expected));
     // A peer with a newer head may have sent it.
     assert!(refused.may_pass());
     let hash = waiting.hash();
-    pool.add(waiting, Origin::Local, with(Role::Sender))
+    pool.add(waiting, TxOrigin::Local, with(Role::Sender))
         .unwrap();
     pool.on_jump(&|_| with(Role::Sender), BASE_FEE);
     assert_eq!(pool.len(), 1);

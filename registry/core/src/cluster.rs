@@ -12,7 +12,7 @@ use crate::{
         scaling::{autoscaler::Scaling, stalls::Spares},
         upgrades::Upgrades,
     },
-    kernel::{claims::Claims, state::State},
+    kernel::{feature_requests::FeatureRequests, state::KernelState},
     types::{rules::Rules, stored::Stored},
 };
 
@@ -20,7 +20,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// Membership, nodes and their instances.
-    pub kernel: State,
+    pub kernel: KernelState,
     /// The zone under maintenance.
     pub maintenance: Maintenance,
     /// The last upgrade.
@@ -61,16 +61,16 @@ impl Cluster {
             restoration: Restoration::restored(take(&mut stored.accepted_loss)),
             backups: Backups::restored(take(&mut stored.backup)),
             archive_lag: ArchiveLag::default(),
-            kernel: State::restored(stored, rules, wall_ms)?,
+            kernel: KernelState::restored(stored, rules, wall_ms)?,
         };
-        cluster.publish_claims();
+        cluster.publish_feature_requests();
         Ok(cluster)
     }
 
     /// Hands the features' claims to the kernel. It must follow each change of a feature, or the kernel would act on old claims.
-    pub(crate) fn publish_claims(&mut self) {
-        self.kernel.claims = Claims {
-            cordon: self.maintenance.claim(),
+    pub(crate) fn publish_feature_requests(&mut self) {
+        self.kernel.feature_requests = FeatureRequests {
+            cordon: self.maintenance.cordon_request(),
             restarting: self
                 .upgrades
                 .last()

@@ -50,14 +50,14 @@ use crate::{
         },
         observe::fences,
         recovery::Recovery,
-        settings::Settings,
-        state::State,
+        settings::CoreSettings,
+        state::KernelState,
     },
     operator::Operator,
     planning,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Moment, Outcome, Output},
-        occurrence::Occurrence,
         plan::{Plan, Waiting},
         stored::{StartRecord, Stored, StoredTarget, Write},
     },
@@ -70,7 +70,7 @@ const NUMBERS_PER_START_BITS: u32 = 32;
 /// The registry's state. The documentation of the crate lists the obligations of callers.
 #[derive(Debug)]
 pub struct Core {
-    settings: Settings,
+    settings: CoreSettings,
     cluster: Cluster,
     recovery: Recovery,
     start: StartRecord,
@@ -103,7 +103,7 @@ impl Core {
     /// When the stored genesis is invalid.
     pub fn open(
         mut stored: Stored,
-        settings: Settings,
+        settings: CoreSettings,
         fresh: StartId,
         at: Moment,
     ) -> Result<Outcome<Self>, GenesisError> {
@@ -237,7 +237,7 @@ impl Core {
     }
 
     /// Returns the kernel's state.
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &KernelState {
         &self.cluster.kernel
     }
 
@@ -252,7 +252,7 @@ impl Core {
     }
 
     /// Returns the settings, with the authority key.
-    pub fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &CoreSettings {
         &self.settings
     }
 
@@ -278,9 +278,9 @@ impl Core {
 
         // The kernel reads a copy of the features' claims. Both the expiry above and the input can
         // make that copy stale.
-        self.cluster.publish_claims();
+        self.cluster.publish_feature_requests();
         let answer = handle(self, &mut out);
-        self.cluster.publish_claims();
+        self.cluster.publish_feature_requests();
 
         self.review(&mut out);
 
@@ -303,7 +303,7 @@ impl Core {
 
         let verdicts = self.announcer(out).announce();
         if let Some(event) = scaling::review_observers(&mut self.cluster, now) {
-            out.event(&Occurrence::Observers(event));
+            out.event(&ClusterEvent::Observers(event));
             out.push(Effect::Replan);
         }
         self.announcer(out).schedule(&verdicts);
@@ -313,19 +313,19 @@ impl Core {
     }
 
     /// Returns the event that announces this start.
-    fn start_event(&self) -> Occurrence {
+    fn start_event(&self) -> ClusterEvent {
         let state = &self.cluster.kernel;
         let start = self.start.counter;
         let nodes = state.nodes.all().len();
 
         match (state.membership.chain(), state.membership.foreign()) {
-            (Some(chain), _) => Occurrence::Started {
+            (Some(chain), _) => ClusterEvent::Started {
                 start,
                 chain_id: chain.document.chain().id,
                 nodes,
             },
-            (None, Some(genesis)) => Occurrence::StartedWithoutStore { start, genesis },
-            (None, None) => Occurrence::StartedForming {
+            (None, Some(genesis)) => ClusterEvent::StartedWithoutStore { start, genesis },
+            (None, None) => ClusterEvent::StartedForming {
                 start,
                 wanted: state.rules.genesis_nodes,
                 nodes,

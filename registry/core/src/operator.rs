@@ -26,14 +26,14 @@ use crate::{
     planning,
     types::{
         call::CallError,
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
         instance::Instance,
         node::{Leaving, NodeRecord},
-        occurrence::Occurrence,
         owner_refusal::OwnerRefusal,
         plan::{Action, Plan},
         reason::Fence,
-        refusal::Refusal,
+        refusal::CallRefusal,
         rights::Standing,
         stored::StoredTarget,
     },
@@ -54,7 +54,7 @@ impl Operator<'_> {
     }
 
     /// Returns the answer to an operator's call: the decision, and the work in progress.
-    pub(crate) fn plan_response(&mut self, decided: &Occurrence) -> PlanResponse {
+    pub(crate) fn plan_response(&mut self, decided: &ClusterEvent) -> PlanResponse {
         self.out.event(decided);
         self.out.push(Effect::Replan);
         self.response(decided)
@@ -62,17 +62,17 @@ impl Operator<'_> {
 
     /// Carries out what was decided about a maintenance, and asks for the heartbeats that it will wait for.
     pub(crate) fn maintain(&mut self, (event, reservation): Decided) -> PlanResponse {
-        let decided = Occurrence::Maintenance(event);
+        let decided = ClusterEvent::Maintenance(event);
         let Some(reservation) = reservation else {
             return self.response(&decided);
         };
         self.cluster.maintenance.request(reservation, self.out);
-        self.cluster.publish_claims();
+        self.cluster.publish_feature_requests();
         self.cluster.kernel.nodes.probe(self.out);
         self.plan_response(&decided)
     }
 
-    fn response(&mut self, decided: &Occurrence) -> PlanResponse {
+    fn response(&mut self, decided: &ClusterEvent) -> PlanResponse {
         let plan = self.plan();
         let chain = self.cluster.kernel.membership.chain();
         PlanResponse {
@@ -88,15 +88,15 @@ impl Operator<'_> {
     /// Sets the desired number of validators.
     pub(crate) fn scale(&mut self, target: usize) -> Result<PlanResponse, CallError> {
         let Some(chain) = self.cluster.kernel.membership.chain() else {
-            return Err(Refusal::StillForming.into());
+            return Err(CallRefusal::StillForming.into());
         };
         if chain.validators.ownership().is_some() {
-            return Err(Refusal::from(OwnerRefusal::Owned).into());
+            return Err(CallRefusal::from(OwnerRefusal::Owned).into());
         }
         let rules = &self.cluster.kernel.rules;
         let (min, max, setting) = (rules.min_nodes, rules.max_nodes, rules.target_nodes);
         if !(min..=max).contains(&target) {
-            return Err(Refusal::Limits { target, min, max }.into());
+            return Err(CallRefusal::Limits { target, min, max }.into());
         }
         let n = chain.validators.len();
         let delay_s = chain.document.axolotl().change_delay().as_secs();
@@ -107,7 +107,7 @@ impl Operator<'_> {
         let observed = snapshot::observe(&self.cluster.kernel, self.out.at.now, None);
         let down = |seat: &&Seat| !seat.condition.votes();
         let failed = observed.seats.iter().filter(down);
-        Ok(self.plan_response(&Occurrence::Scaled {
+        Ok(self.plan_response(&ClusterEvent::Scaled {
             have: n,
             wanted: target,
             delay_s,
@@ -131,7 +131,7 @@ impl Operator<'_> {
         let event = self.upgrader().begin(request, release)?;
         // A value of the setting that still waits must not undo the operator's choice later.
         self.cluster.upgrades.declared.settle(self.out);
-        Ok(self.plan_response(&Occurrence::Upgrade(event)))
+        Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
     }
 
     /// Pauses, resumes or aborts the upgrade.
@@ -140,13 +140,13 @@ impl Operator<'_> {
         change: UpgradeChange,
     ) -> Result<PlanResponse, CallError> {
         let event = self.upgrader().change(change)?;
-        Ok(self.plan_response(&Occurrence::Upgrade(event)))
+        Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
     }
 
     /// Sets the number of observers that run at least.
     pub(crate) fn scale_observers(&mut self, requested: usize) -> Result<PlanResponse, CallError> {
         let decided = scaling::request_observers(self.cluster, requested, self.out)?;
-        Ok(self.plan_response(&Occurrence::Observers(decided)))
+        Ok(self.plan_response(&ClusterEvent::Observers(decided)))
     }
 
     /// Removes a node from the validators, and then stops it.
@@ -158,14 +158,14 @@ impl Operator<'_> {
         let observed = snapshot::observe(&self.cluster.kernel, self.out.at.now, None);
         let Some(node) = self.cluster.kernel.nodes.all().get(label) else {
             let node = label.clone();
-            return Err(Refusal::NoSuchNode { node }.into());
+            return Err(CallRefusal::NoSuchNode { node }.into());
         };
         if self.cluster.kernel.membership.chain().is_none() {
-            return Err(Refusal::StillForming.into());
+            return Err(CallRefusal::StillForming.into());
         }
         if let Err(lack) = planner::may_leave(&observed, label) {
             let label = label.clone();
-            return Err(Refusal::Quorum { label, lack }.into());
+            return Err(CallRefusal::Quorum { label, lack }.into());
         }
         let is_member = self
             .cluster
@@ -193,7 +193,7 @@ impl Operator<'_> {
         self.out.push(Effect::NotifyStreams);
         let verdicts = self.cluster.kernel.verdicts(self.out.at.now);
         let unique_state = handover::unique_state(&self.cluster.kernel, label, &verdicts);
-        Ok(self.plan_response(&Occurrence::Leaving {
+        Ok(self.plan_response(&ClusterEvent::Leaving {
             node: label.clone(),
             how,
             votes: is_member,
@@ -202,7 +202,7 @@ impl Operator<'_> {
     }
 
     /// Returns the managed node of a label; `None` for a node that others run.
-    fn managed(&self, label: &NodeId) -> Result<Option<&Managed>, Refusal> {
+    fn managed(&self, label: &NodeId) -> Result<Option<&Managed>, CallRefusal> {
         let fleet = &self.cluster.kernel.fleet;
         match (
             self.cluster.kernel.nodes.all().get(label),
@@ -210,7 +210,7 @@ impl Operator<'_> {
         ) {
             (Some(node), _) => Ok(fleet.managed_of(&node.record)),
             (None, Some(unregistered)) => Ok(Some(unregistered)),
-            (None, None) => Err(Refusal::NoSuchNode {
+            (None, None) => Err(CallRefusal::NoSuchNode {
                 node: label.clone(),
             }),
         }
@@ -222,10 +222,10 @@ impl Operator<'_> {
         let is_startable =
             |managed: &&Managed| matches!(managed.starter(), Starter::Registry | Starter::Operator);
         let Some(managed) = self.managed(label)?.filter(is_startable) else {
-            return Err(Refusal::NotStartable { node }.into());
+            return Err(CallRefusal::NotStartable { node }.into());
         };
         if managed.is_running() {
-            return Err(Refusal::AlreadyRunning { node }.into());
+            return Err(CallRefusal::AlreadyRunning { node }.into());
         }
         let fence = match self.cluster.kernel.provenance.is_unconfirmed() {
             true => self.cluster.kernel.lapsed(now),
@@ -238,7 +238,7 @@ impl Operator<'_> {
             .is_shut_down()
             .then_some(Fence::ShuttingDown))
         {
-            return Err(Refusal::StartFenced { why }.into());
+            return Err(CallRefusal::StartFenced { why }.into());
         }
         let instance = managed.record.label.clone();
         let record = self
@@ -257,7 +257,7 @@ impl Operator<'_> {
         }
         self.cluster.kernel.fleet.revive(&instance, self.out);
         self.cluster.kernel.fleet.hands_off(now, START_GRACE);
-        Ok(self.plan_response(&Occurrence::StartRequested { node }))
+        Ok(self.plan_response(&ClusterEvent::StartRequested { node }))
     }
 
     /// Returns the instance of a node that is to be killed, so that somebody sees the network heal: on development chains
@@ -265,17 +265,17 @@ impl Operator<'_> {
     pub(crate) fn kill(&mut self, label: &NodeId) -> Result<(PlanResponse, Instance), CallError> {
         let node = label.clone();
         let Some(chain) = self.cluster.kernel.membership.chain() else {
-            return Err(Refusal::StillForming.into());
+            return Err(CallRefusal::StillForming.into());
         };
         let chain_id = chain.document.chain().id;
         if chain_id.0 != DEV_CHAIN_ID {
-            return Err(Refusal::RealChain { chain_id, node }.into());
+            return Err(CallRefusal::RealChain { chain_id, node }.into());
         }
         let running = self.managed(label)?.and_then(Managed::running_instance);
         let Some(instance) = running.cloned() else {
-            return Err(Refusal::NotRunning { node }.into());
+            return Err(CallRefusal::NotRunning { node }.into());
         };
-        let answer = self.plan_response(&Occurrence::KillRequested { node });
+        let answer = self.plan_response(&ClusterEvent::KillRequested { node });
         Ok((answer, instance))
     }
 
@@ -287,7 +287,7 @@ impl Operator<'_> {
     ) -> Result<PlanResponse, CallError> {
         let Some(node) = self.cluster.kernel.nodes.all().get(label) else {
             let node = label.clone();
-            return Err(Refusal::NoSuchNode { node }.into());
+            return Err(CallRefusal::NoSuchNode { node }.into());
         };
         let key = &node.record.public_key;
         if standing == Standing::Approved
@@ -299,15 +299,15 @@ impl Operator<'_> {
                 .contains_key(key)
         {
             let node = label.clone();
-            return Err(Refusal::Equivocated { node }.into());
+            return Err(CallRefusal::Equivocated { node }.into());
         }
         if standing == Standing::Approved && access::is_expelled(&self.cluster.kernel, key) {
-            return Err(Refusal::Barred.into());
+            return Err(CallRefusal::Barred.into());
         }
         let is_member = self.cluster.kernel.membership.has_or_gets_seat(key);
         if is_member && standing == Standing::Revoked {
             let node = label.clone();
-            return Err(Refusal::HasSeat { node }.into());
+            return Err(CallRefusal::HasSeat { node }.into());
         }
         let mut leaving = node.record.leaving;
         if standing == Standing::Approved {
@@ -325,13 +325,13 @@ impl Operator<'_> {
         self.out.push(Effect::NotifyStreams);
         let node = label.clone();
         Ok(self.plan_response(&match standing {
-            Standing::Revoked => Occurrence::Revoked { node },
-            _ => Occurrence::Approved { node },
+            Standing::Revoked => ClusterEvent::Revoked { node },
+            _ => ClusterEvent::Approved { node },
         }))
     }
 
     /// Fails if the operator cannot mean this key: it is down, and was removed or has a successor under another label.
-    fn check_is_current(&self, record: &NodeRecord) -> Result<(), Refusal> {
+    fn check_is_current(&self, record: &NodeRecord) -> Result<(), CallRefusal> {
         let node = record.label.clone();
         let health = self
             .cluster
@@ -352,7 +352,7 @@ impl Operator<'_> {
             .namesakes(record)
             .max_by_key(|later| later.number)
         {
-            Some(later) => Err(Refusal::EarlierKey {
+            Some(later) => Err(CallRefusal::EarlierKey {
                 node,
                 now: later.label.clone(),
             }),
@@ -361,7 +361,7 @@ impl Operator<'_> {
                 && record.leaving == Some(Leaving::Delete)
                 && record.standing != Standing::Revoked =>
             {
-                Err(Refusal::NoSuchNode { node })
+                Err(CallRefusal::NoSuchNode { node })
             }
             None => Ok(()),
         }
@@ -372,7 +372,7 @@ impl Operator<'_> {
         let data = expiry::release(self.cluster, label, force, self.out.at.now)?;
         self.cluster.retention.keep(data, self.out);
         let node = label.clone();
-        Ok(self.plan_response(&Occurrence::Data(DataStep::DataReleased { node })))
+        Ok(self.plan_response(&ClusterEvent::Data(DataStep::DataReleased { node })))
     }
 
     /// Stops all managed nodes in order, and starts none any more. Returns the decision.
@@ -385,7 +385,7 @@ impl Operator<'_> {
             _ => None,
         });
         let stopping = stopping.collect();
-        let decided = Occurrence::ShuttingDown { stopping };
+        let decided = ClusterEvent::ShuttingDown { stopping };
         self.out.event(&decided);
         (&decided).into()
     }

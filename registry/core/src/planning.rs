@@ -8,7 +8,7 @@ use crate::{
     features::{
         history::{
             self,
-            expiry::{self, KeptPlace},
+            expiry::{self, KeptInstance},
         },
         maintenance::evacuation,
         scaling::{
@@ -42,7 +42,7 @@ use crate::{
 pub(crate) struct Snapshot {
     pub(crate) kernel: Observed,
     /// Data of removed nodes.
-    pub(crate) kept: Vec<KeptPlace>,
+    pub(crate) kept: Vec<KeptInstance>,
     /// Observers that the registry started, and how many there are to be.
     pub(crate) observers: ObserverFleet,
     /// The upgrade under way.
@@ -70,11 +70,11 @@ pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> Snap
 /// Brings the features up to date, and returns the plan.
 pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<Fence>) -> Plan {
     steps::follow_turn(cluster, now);
-    cluster.publish_claims();
+    cluster.publish_feature_requests();
     let desired = snapshot::desired(&cluster.kernel);
     let mut seen = observe(cluster, now, fence.clone());
     scaling::review_spares(cluster, &desired, &seen.kernel, now);
-    cluster.publish_claims();
+    cluster.publish_feature_requests();
     // The review may have cleared a spare that the snapshot still takes for stalled, and would remove.
     if seen
         .kernel

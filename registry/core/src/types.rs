@@ -2,21 +2,21 @@
 
 pub mod admin_call;
 pub mod call;
+pub mod cluster_event;
 pub mod disks;
 pub mod effect;
 pub mod endorsements;
 pub mod instance;
-pub mod ledger;
 pub(crate) mod logged;
 pub mod milestone;
 pub mod node;
-pub mod occurrence;
 pub mod owner_refusal;
 pub mod plan;
 pub mod platform;
 pub mod policy;
 pub mod rate;
 pub mod reason;
+pub mod recovery_state;
 pub mod refusal;
 pub mod remedy;
 pub mod replicas;

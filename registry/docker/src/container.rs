@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
-use axolotl_registry_core::instance::{Crash, Exit, Found, Instance, Machine, Origin};
+use axolotl_registry_core::instance::{
+    Crash, Exit, Instance, InstanceOrigin, ListedInstance, Machine,
+};
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State, PortSummary};
 
 /// Label with the network of a container or volume.
@@ -41,7 +43,7 @@ pub(super) struct Container {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) node: NodeId,
-    pub(super) origin: Origin,
+    pub(super) origin: InstanceOrigin,
     pub(super) life: Life,
     pub(super) image_id: String,
     /// The image that others chose, if the container has that of an upgrade.
@@ -79,10 +81,10 @@ impl<'a> Labels<'a> {
     }
 
     /// Returns whether this registry made the container or others did.
-    pub(super) fn origin(&self) -> Origin {
+    pub(super) fn origin(&self) -> InstanceOrigin {
         match self.labels.get(STORE).is_some_and(|id| id == self.store) {
-            true => Origin::Registry,
-            false => Origin::Given,
+            true => InstanceOrigin::Registry,
+            false => InstanceOrigin::Given,
         }
     }
 
@@ -139,7 +141,7 @@ impl Container {
             let rpc = self
                 .ports
                 .get(1)
-                .filter(|_| self.origin == Origin::Registry);
+                .filter(|_| self.origin == InstanceOrigin::Registry);
             self.public_rpc_url = rpc.map(|port| format!("http://{}:{port}", machine.name));
             self.machine = Some(machine.clone());
         }
@@ -161,7 +163,7 @@ impl Container {
     }
 
     /// Returns the container as it was found; `seen` is its end, where one was observed.
-    pub(super) fn found(&self, seen: Option<&Exit>) -> Found {
+    pub(super) fn found(&self, seen: Option<&Exit>) -> ListedInstance {
         let unseen = || {
             Exit::Crash(match self.life {
                 Life::Made => Crash::NeverStarted,
@@ -170,7 +172,7 @@ impl Container {
                 },
             })
         };
-        Found {
+        ListedInstance {
             instance: self.instance(),
             origin: self.origin,
             ended: (self.life != Life::Runs).then(|| seen.cloned().unwrap_or_else(unseen)),
@@ -201,7 +203,9 @@ pub(super) fn one_each(mut containers: Vec<Container>) -> Vec<Container> {
 /// Returns the image of a container that this registry made for a later generation. The late call of a paused registry, or one from
 /// an older copy of the store, must not undo an upgrade.
 pub(super) fn later_image(containers: &[Container], generation: u64) -> Option<&String> {
-    let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+    let ours = containers
+        .iter()
+        .filter(|c| c.origin == InstanceOrigin::Registry);
     let newest = ours.max_by_key(|c| c.generation)?;
     (newest.generation > generation).then_some(&newest.image_id)
 }
@@ -230,7 +234,7 @@ mod tests {
             id: format!("{node}-{created}"),
             name: node.to_owned(),
             node: node.parse().unwrap(),
-            origin: Origin::Given,
+            origin: InstanceOrigin::Given,
             life,
             image_id: String::new(),
             original: None,
@@ -274,7 +278,7 @@ mod tests {
     #[test]
     fn a_late_start_keeps_the_image_of_a_later_generation() {
         let upgraded = [Container {
-            origin: Origin::Registry,
+            origin: InstanceOrigin::Registry,
             generation: 3,
             image_id: "new".to_owned(),
             ..container("node1", Life::Ended, 1)

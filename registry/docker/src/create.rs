@@ -6,7 +6,7 @@ use std::{
 };
 
 use axolotl_common::NodeId;
-use axolotl_registry_core::instance::{Instance, Origin, SpawnSpec};
+use axolotl_registry_core::instance::{Instance, InstanceOrigin, SpawnSpec};
 use axolotl_registry_runtime::{RuntimeFault, node_settings};
 use bollard::{
     models::{
@@ -50,7 +50,7 @@ impl Inner {
         if let Some(running) = containers.iter().find(|c| c.life == Life::Runs) {
             return Ok(running.instance());
         }
-        if let Some(given) = newest(&containers, Origin::Given) {
+        if let Some(given) = newest(&containers, InstanceOrigin::Given) {
             let renewal = self.renew(&containers, given, spec.release.as_deref());
             // Boxed: it creates a container, as the rest of this function does.
             let id = Box::pin(renewal).await?;
@@ -78,7 +78,7 @@ impl Inner {
         };
         // At most one of our containers is kept: one with the wanted image and settings that has run before.
         let digest = self.options.digest();
-        let best = newest(&containers, Origin::Registry).filter(|c| {
+        let best = newest(&containers, InstanceOrigin::Registry).filter(|c| {
             c.life == Life::Ended
                 // Without its image it could not be made again.
                 && (c.settings.as_ref() == Some(&digest) || wanted_image.is_err())
@@ -88,7 +88,9 @@ impl Inner {
                     Err(_) => release.is_none_or(|id| *id == c.image_id),
                 }
         });
-        let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+        let ours = containers
+            .iter()
+            .filter(|c| c.origin == InstanceOrigin::Registry);
         for old in ours.filter(|c| best.is_none_or(|best| best.id != c.id)) {
             self.supersede(&old.id).await?;
         }
@@ -115,7 +117,9 @@ impl Inner {
     /// Returns the instance of a node that has been started.
     async fn started(&self, node: &NodeId) -> Result<Instance, RuntimeFault> {
         let containers = self.containers(Some(node)).await?;
-        match newest(&containers, Origin::Registry).or_else(|| newest(&containers, Origin::Given)) {
+        match newest(&containers, InstanceOrigin::Registry)
+            .or_else(|| newest(&containers, InstanceOrigin::Given))
+        {
             // A container that has ended by now was started nevertheless; its end is reported.
             Some(container) => Ok(container.instance()),
             None => Err(RuntimeFault::Vanished),
@@ -409,7 +413,7 @@ pub(super) fn data_mount(volume: &str) -> Mount {
 }
 
 /// Returns the newest container of this origin, preferring those that have run.
-fn newest(containers: &[Container], origin: Origin) -> Option<&Container> {
+fn newest(containers: &[Container], origin: InstanceOrigin) -> Option<&Container> {
     let ours = containers.iter().filter(|c| c.origin == origin);
     ours.max_by_key(|c| (c.life != Life::Made, c.created))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
-use axolotl_registry_core::instance::{Crash, Exit, Found, Instance, Origin};
+use axolotl_registry_core::instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance};
 use axolotl_registry_runtime::{KEY_FILE, RuntimeFault};
 use bollard::{
     models::{ContainerCreateBody, HostConfig, Volume},
@@ -34,7 +34,7 @@ impl Inner {
     }
 
     fn is_own(&self, volume: &Volume) -> bool {
-        Labels::new(&volume.labels, &self.options.store_id).origin() == Origin::Registry
+        Labels::new(&volume.labels, &self.options.store_id).origin() == InstanceOrigin::Registry
     }
 
     /// Returns the nodes for which any registry of this network made a volume.
@@ -45,9 +45,9 @@ impl Inner {
     }
 
     /// Returns the nodes that have a volume, as instances of which nothing else is left.
-    pub(super) async fn found_volumes(&self) -> Result<Vec<Found>, EngineError> {
+    pub(super) async fn found_volumes(&self) -> Result<Vec<ListedInstance>, EngineError> {
         let nodes = self.nodes_with_volume().await?.into_iter();
-        let found = nodes.map(|node| Found {
+        let found = nodes.map(|node| ListedInstance {
             instance: Instance {
                 node,
                 generation: 0,
@@ -58,7 +58,7 @@ impl Inner {
                 public_rpc_url: None,
                 machine: self.options.machine.clone(),
             },
-            origin: Origin::Registry,
+            origin: InstanceOrigin::Registry,
             ended: Some(Exit::Crash(Crash::Gone)),
         });
         Ok(found.collect())
@@ -75,7 +75,9 @@ impl Inner {
     /// Kills the containers that this registry made for a node.
     pub(super) async fn end_all(&self, node: &NodeId) -> Result<(), EngineError> {
         let containers = self.containers(Some(node)).await?;
-        let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+        let ours = containers
+            .iter()
+            .filter(|c| c.origin == InstanceOrigin::Registry);
         for container in ours.filter(|c| c.life == Life::Runs) {
             self.crash(&container.id).await?;
         }
@@ -85,7 +87,9 @@ impl Inner {
     /// Removes the containers that this registry made for a node; returns whether a volume is left.
     pub(super) async fn retire(&self, node: &NodeId) -> Result<bool, RuntimeFault> {
         let containers = self.inspected_containers(node).await?;
-        let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+        let ours = containers
+            .iter()
+            .filter(|c| c.origin == InstanceOrigin::Registry);
         for container in ours {
             if container.life == Life::Runs {
                 let instance = format!("container {}", container.name);

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::{
-    Capabilities, Change, Exit, Found, Instance, Machine, SpawnSpec,
+    Capabilities, Exit, Instance, ListedInstance, Machine, RuntimeChange, SpawnSpec,
 };
 use axolotl_registry_runtime::{Attempt, ReaderSpec, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, join_all};
@@ -29,7 +29,7 @@ const MAX_UNWANTED: usize = 4_096;
 #[derive(Debug, Default)]
 struct Seen {
     /// State at the last listing; before the first one, by the registry's store.
-    found: Vec<Found>,
+    found: Vec<ListedInstance>,
     /// Containers that were to be stopped while the engine did not answer.
     unwanted: BTreeSet<String>,
     /// Whether the last listing failed.
@@ -52,8 +52,8 @@ impl DockerEngines {
     /// containers on record. Must be called inside a tokio runtime.
     pub fn new(
         options: Vec<DockerOptions>,
-        known: &[Found],
-        changes: &mpsc::Sender<Change>,
+        known: &[ListedInstance],
+        changes: &mpsc::Sender<RuntimeChange>,
     ) -> Self {
         let engines = options.into_iter().filter_map(|options| {
             let machine = options.machine.clone()?;
@@ -64,7 +64,7 @@ impl DockerEngines {
                     options.host
                 );
             }
-            let is_here = |found: &&Found| {
+            let is_here = |found: &&ListedInstance| {
                 let there = found.instance.machine.as_ref();
                 there.is_some_and(|there| there.name == machine.name)
             };
@@ -153,7 +153,7 @@ impl DockerEngines {
         })
     }
 
-    async fn list_all(&self) -> Result<Vec<Found>, RuntimeError> {
+    async fn list_all(&self) -> Result<Vec<ListedInstance>, RuntimeError> {
         let listed = join_all(self.engines.iter().map(MachineEngine::list)).await;
         if listed.iter().all(Result::is_err) {
             // Then the registry is more likely to be the one that is cut off.
@@ -264,7 +264,7 @@ impl MachineEngine {
             .collect()
     }
 
-    async fn list(&self) -> Result<Vec<Found>, RuntimeError> {
+    async fn list(&self) -> Result<Vec<ListedInstance>, RuntimeError> {
         let listed = self.ask(Attempt::List, self.runtime.list()).await;
         let was_away = std::mem::replace(&mut self.seen.lock().is_away, listed.is_err());
         let name = &self.machine.name;
@@ -289,7 +289,7 @@ impl MachineEngine {
 
     /// Ends a container that was to be stopped while the engine did not answer. Its node bears that as it bears the loss of
     /// power.
-    async fn end_unwanted(&self, found: &mut Found) {
+    async fn end_unwanted(&self, found: &mut ListedInstance) {
         let token = &found.instance.token;
         if !self.seen.lock().unwanted.contains(token) {
             return;
@@ -388,7 +388,7 @@ impl Runtime for DockerEngines {
         .boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         self.list_all().boxed()
     }
 

@@ -39,7 +39,7 @@ use std::{
 
 use axolotl_common::{NodeId, tokens::TokenKey};
 use axolotl_registry_core::instance::{
-    Capabilities, Change, Found, Instance, Machine, Origin, SpawnSpec,
+    Capabilities, Instance, InstanceOrigin, ListedInstance, Machine, RuntimeChange, SpawnSpec,
 };
 use axolotl_registry_runtime::{
     Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries,
@@ -135,7 +135,7 @@ pub struct DockerRuntime {
 
 impl DockerRuntime {
     /// Returns a runtime that reports what happens through `changes`. Must be called inside a tokio runtime.
-    pub fn new(options: DockerOptions, changes: mpsc::Sender<Change>) -> Self {
+    pub fn new(options: DockerOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
         let inner = Arc::new(Inner {
             engine: Engine::new(options.host.clone(), options.certificates.clone()),
             pinned: PinnedImages::open(options.image_file.with_extension("pinned")),
@@ -218,7 +218,7 @@ impl Inner {
         }
     }
 
-    async fn list(&self) -> Result<Vec<Found>, EngineError> {
+    async fn list(&self) -> Result<Vec<ListedInstance>, EngineError> {
         let containers = one_each(self.containers(None).await?);
         let mut volumes = self.found_volumes().await?;
         volumes.retain(|found| containers.iter().all(|c| c.node != found.instance.node));
@@ -374,7 +374,7 @@ impl Runtime for DockerRuntime {
         async move {
             let digest = self.inner.options.digest();
             let mut containers = self.inner.containers(None).await?;
-            containers.retain(|c| c.origin == Origin::Registry && c.life == Life::Runs);
+            containers.retain(|c| c.origin == InstanceOrigin::Registry && c.life == Life::Runs);
             let stale = containers
                 .into_iter()
                 .filter(|c| c.settings.as_ref().is_some_and(|own| *own != digest));
@@ -419,7 +419,7 @@ impl Runtime for DockerRuntime {
         .boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move {
             let listed = self.inner.list().await;
             listed.map_err(|error| Attempt::List.failed(error))

@@ -3,7 +3,7 @@
 use std::io;
 
 use axolotl_common::{NodeId, tokens::TokenId};
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use axolotl_registry_runtime::RuntimeFault;
 use bollard::{body_full, query_parameters::UploadToContainerOptions};
 
@@ -75,7 +75,7 @@ impl Inner {
     pub(super) async fn hand_tokens(&self, containers: &[Container]) {
         for container in containers {
             let is_due = container.life == Life::Runs
-                && container.origin == Origin::Given
+                && container.origin == InstanceOrigin::Given
                 && !self.served.lock().contains(&container.id);
             if is_due {
                 self.try_hand_token(container).await;

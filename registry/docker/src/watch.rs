@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_registry_core::instance::{Change, Found, Instance, Origin};
+use axolotl_registry_core::instance::{Instance, InstanceOrigin, ListedInstance, RuntimeChange};
 use bollard::{models::EventMessage, query_parameters::EventsOptions};
 use futures::StreamExt;
 use tokio::{
@@ -39,7 +39,7 @@ const OVERLAP: i64 = 5_000_000_000;
 const MAX_TAKEN: usize = 4_096;
 
 /// Reports changes until nobody listens.
-pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<Change>) {
+pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
     let mut watcher = Watcher {
         inner,
         changes: changes.clone(),
@@ -66,7 +66,7 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<Change>) {
 
 struct Watcher {
     inner: Arc<Inner>,
-    changes: mpsc::Sender<Change>,
+    changes: mpsc::Sender<RuntimeChange>,
     /// Time of the first event that was handled, in nanoseconds since 1970. Earlier events are ignored: they
     /// may belong to another chain under the same names.
     first: i64,
@@ -154,7 +154,7 @@ impl Watcher {
                     looked = true;
                     self.pause = FIRST_PAUSE;
                     self.inner.is_broken.store(false, Ordering::Relaxed);
-                    self.tell(Change::Look).await;
+                    self.tell(RuntimeChange::Look).await;
                 }
                 _ = probe.tick() => self.probe().await?,
             }
@@ -169,7 +169,7 @@ impl Watcher {
             .map(drop)
     }
 
-    async fn tell(&self, change: Change) {
+    async fn tell(&self, change: RuntimeChange) {
         // The receiver is gone when the registry is ending.
         let _ = self.changes.send(change).await;
     }
@@ -197,7 +197,7 @@ impl Watcher {
             None => return,
             Some(Seen::Started) => {
                 let name = attributes.get("name").cloned().unwrap_or_default();
-                Change::Started(self.started(&id).await.unwrap_or_else(|| Found {
+                RuntimeChange::Started(self.started(&id).await.unwrap_or_else(|| ListedInstance {
                     instance: Instance {
                         node,
                         generation: labels.generation(),
@@ -210,23 +210,23 @@ impl Watcher {
                     ended: None,
                 }))
             }
-            Some(Seen::Signalled) => Change::Signalled { node, token: id },
-            Some(Seen::Ended(exit)) => Change::Ended {
+            Some(Seen::Signalled) => RuntimeChange::Signalled { node, token: id },
+            Some(Seen::Ended(exit)) => RuntimeChange::Ended {
                 node,
                 token: id,
                 exit,
             },
-            Some(Seen::Removed) => Change::Removed { node, token: id },
+            Some(Seen::Removed) => RuntimeChange::Removed { node, token: id },
         };
         self.tell(change).await;
     }
 
     /// Hands a container that was started its token. Returns it with its ports, which events do not contain.
-    async fn started(&self, id: &str) -> Option<Found> {
+    async fn started(&self, id: &str) -> Option<ListedInstance> {
         let containers = self.inner.containers(None).await.ok()?;
         let container = containers.into_iter().find(|c| c.id == id)?;
         // What the registry starts has its token already.
-        if container.origin == Origin::Given {
+        if container.origin == InstanceOrigin::Given {
             self.inner.try_hand_token(&container).await;
         }
         // For one that has ended again, the start is reported first.

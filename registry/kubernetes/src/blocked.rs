@@ -1,7 +1,7 @@
 //! Pods that exist and cannot start, for a cause that a replacement would meet too. Pure.
 
 use axolotl_common::registry_api::Notice;
-use axolotl_registry_core::instance::Change;
+use axolotl_registry_core::instance::RuntimeChange;
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
     jiff::{SignedDuration, Timestamp},
@@ -32,14 +32,14 @@ pub(super) fn fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp)
 }
 
 /// Returns the report of a pod's fault, or of its absence.
-pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<Change> {
+pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> {
     let node = node(pod).filter(|_| !is_retired(pod) && !is_deleted(pod))?;
     let token = instance(pod, node.clone()).token;
-    Some(Change::Blocked { node, token, fault })
+    Some(RuntimeChange::Blocked { node, token, fault })
 }
 
 /// Returns what an update of a starting pod changes. Whether one is unschedulable is left to listings, which have the claims.
-pub(super) fn change(before: Option<&Pod>, pod: &Pod) -> Option<Change> {
+pub(super) fn change(before: Option<&Pod>, pod: &Pod) -> Option<RuntimeChange> {
     let is_scheduled = pod.spec.as_ref()?.node_name.is_some();
     let was_starting = before.is_none_or(|before| process(before) == Process::Awaited);
     report(pod, waiting(pod)).filter(|_| is_scheduled && was_starting)

@@ -45,7 +45,7 @@ use std::{
 use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
 use axolotl_registry_core::features::upgrades::setting::ReleaseSetting;
 use axolotl_registry_core::{
-    instance::{Capabilities, Change, Found, Instance, SpawnSpec},
+    instance::{Capabilities, Instance, ListedInstance, RuntimeChange, SpawnSpec},
     types::disks::ShortVolume,
 };
 use axolotl_registry_runtime::{
@@ -144,7 +144,7 @@ struct Inner {
     has_rights: AtomicBool,
     /// Whether this process has listed the pods before.
     has_listed: AtomicBool,
-    changes: mpsc::Sender<Change>,
+    changes: mpsc::Sender<RuntimeChange>,
 }
 
 /// Starts nodes as pods.
@@ -160,7 +160,7 @@ impl KubernetesRuntime {
     /// When this process has no ServiceAccount and no address of an API server.
     pub fn new(
         options: KubernetesOptions,
-        changes: mpsc::Sender<Change>,
+        changes: mpsc::Sender<RuntimeChange>,
     ) -> Result<Self, RuntimeFault> {
         let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
         let inner = Arc::new(Inner {
@@ -194,7 +194,7 @@ impl Inner {
         Ok(listed.items)
     }
 
-    async fn list(&self) -> Result<Vec<Found>, ClusterError> {
+    async fn list(&self) -> Result<Vec<ListedInstance>, ClusterError> {
         self.check_rights().await?;
         let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
         let claims = self.claims().await?;
@@ -514,7 +514,7 @@ impl Runtime for KubernetesRuntime {
         .boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move {
             let listed = self.inner.list().await;
             listed.map_err(|error| Attempt::List.failed(error))

@@ -21,7 +21,9 @@ use axolotl_common::{
     NodeId,
     registry_api::{Notice, RuntimeInfo},
 };
-use axolotl_registry_core::instance::{Change, Crash, Exit, Found, Instance, Origin};
+use axolotl_registry_core::instance::{
+    Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
+};
 use axolotl_registry_runtime::crash_of;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod,
@@ -266,15 +268,15 @@ pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
     }
 }
 
-fn origin(store: Option<&str>, own: &str) -> Origin {
+fn origin(store: Option<&str>, own: &str) -> InstanceOrigin {
     match store == Some(own) {
-        true => Origin::Registry,
-        false => Origin::Given,
+        true => InstanceOrigin::Registry,
+        false => InstanceOrigin::Given,
     }
 }
 
-fn found(pod: &Pod, node: NodeId, store: &str) -> Found {
-    Found {
+fn found(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
+    ListedInstance {
         instance: instance(pod, node),
         origin: origin(label(pod, STORE), store),
         ended: process(pod).ended(),
@@ -283,7 +285,11 @@ fn found(pod: &Pod, node: NodeId, store: &str) -> Found {
 
 /// Returns one instance for each node, running or not, with those of which only the data is left. Pods that were left
 /// alone when their nodes were removed are none.
-pub(super) fn instances(pods: &[Pod], claims: &[PersistentVolumeClaim], store: &str) -> Vec<Found> {
+pub(super) fn instances(
+    pods: &[Pod],
+    claims: &[PersistentVolumeClaim],
+    store: &str,
+) -> Vec<ListedInstance> {
     let mut pods: Vec<(NodeId, &Pod)> = pods
         .iter()
         .filter(|pod| !is_retired(pod))
@@ -295,7 +301,7 @@ pub(super) fn instances(pods: &[Pod], claims: &[PersistentVolumeClaim], store: &
         (node.number(), node.clone(), order)
     });
     pods.dedup_by(|(node, _), (before, _)| node == before);
-    let mut all: Vec<Found> = pods
+    let mut all: Vec<ListedInstance> = pods
         .into_iter()
         .map(|(node, pod)| found(pod, node, store))
         .collect();
@@ -308,7 +314,7 @@ pub(super) fn instances(pods: &[Pod], claims: &[PersistentVolumeClaim], store: &
         if all.iter().any(|found| found.instance.node == node) {
             continue;
         }
-        all.push(Found {
+        all.push(ListedInstance {
             instance: Instance {
                 node,
                 generation: 0,
@@ -326,7 +332,7 @@ pub(super) fn instances(pods: &[Pod], claims: &[PersistentVolumeClaim], store: &
 }
 
 /// Returns what happened to a pod between two of its states; `before` is `None` for a pod that was not there.
-pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Change> {
+pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<RuntimeChange> {
     let Some(node) = node(pod).filter(|_| !is_retired(pod)) else {
         return Vec::new();
     };
@@ -341,20 +347,20 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Chang
         let earlier = || last.map_or_else(unseen, |end| exit(pod, end));
         let exit = process(pod).ended().unwrap_or_else(earlier);
         let node = node.clone();
-        changes.push(Change::Ended { node, token, exit });
+        changes.push(RuntimeChange::Ended { node, token, exit });
     }
     let ran = before.is_some_and(|before| process(before) == Process::Runs);
     if process(pod) == Process::Runs && (!ran || new_ends > 0) {
-        changes.push(Change::Started(found(pod, node, store)));
+        changes.push(RuntimeChange::Started(found(pod, node, store)));
     }
     changes
 }
 
 /// Returns what the disappearance of a pod means, given its last state: somebody who deletes a pod wants its node elsewhere.
-pub(super) fn gone(last: &Pod) -> Option<Change> {
+pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
     let node = node(last).filter(|_| !is_retired(last))?;
     let is_known = process(last).ended().is_some();
-    (!is_known).then(|| Change::Ended {
+    (!is_known).then(|| RuntimeChange::Ended {
         token: instance(last, node.clone()).token,
         node,
         exit: Exit::Crash(Crash::Evicted),

@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use axolotl_registry_core::instance::Change;
+use axolotl_registry_core::instance::RuntimeChange;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, WatchEvent, WatchParams};
@@ -26,7 +26,7 @@ const WATCH_S: u32 = 30;
 const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 5);
 
 /// Reports changes until nobody listens.
-pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<Change>) {
+pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
     let follow = async {
         let mut pause = FIRST_PAUSE;
         loop {
@@ -49,7 +49,7 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<Change>) {
 /// Lists the pods, then follows them from that version on, until something fails.
 async fn follow(
     inner: &Inner,
-    changes: &mpsc::Sender<Change>,
+    changes: &mpsc::Sender<RuntimeChange>,
     version: &mut Option<String>,
 ) -> ClusterError {
     let listed: Result<Listed<Pod>, _> = inner.cluster.list(PODS, &inner.options.pods()).await;
@@ -64,7 +64,7 @@ async fn follow(
     *inner.pods.lock() = named.collect();
     let mut at = listed.metadata.resource_version;
     // What happened before the listing was not reported: the reconciler lists everything, too.
-    tell(changes, [Change::Look]).await;
+    tell(changes, [RuntimeChange::Look]).await;
     loop {
         *version = Some(at.clone());
         if let Err(error) = watch(inner, changes, &mut at).await {
@@ -73,7 +73,10 @@ async fn follow(
     }
 }
 
-async fn tell(changes: &mpsc::Sender<Change>, news: impl IntoIterator<Item = Change>) {
+async fn tell(
+    changes: &mpsc::Sender<RuntimeChange>,
+    news: impl IntoIterator<Item = RuntimeChange>,
+) {
     for change in news {
         // The receiver is gone when the registry is ending.
         let _ = changes.send(change).await;
@@ -83,7 +86,7 @@ async fn tell(changes: &mpsc::Sender<Change>, news: impl IntoIterator<Item = Cha
 /// Follows the pods from a version on, until the API server ends the watch.
 async fn watch(
     inner: &Inner,
-    changes: &mpsc::Sender<Change>,
+    changes: &mpsc::Sender<RuntimeChange>,
     version: &mut String,
 ) -> Result<(), ClusterError> {
     let cluster = &inner.cluster;
@@ -121,7 +124,7 @@ async fn watch(
         let store = &inner.options.store_id;
         let mut news = observe::changes(before.as_ref(), &pod, store);
         for change in &mut news {
-            if let Change::Started(found) = change {
+            if let RuntimeChange::Started(found) = change {
                 inner.locate(found, std::slice::from_ref(&pod));
             }
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::{Hash, Zone};
-use axolotl_registry_core::instance::{Found, Machine};
+use axolotl_registry_core::instance::{ListedInstance, Machine};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
@@ -69,7 +69,7 @@ impl Inner {
     }
 
     /// Adds the machine to an instance that one of these pods runs, where its zone is known.
-    pub(super) fn locate(&self, found: &mut Found, pods: &[Pod]) {
+    pub(super) fn locate(&self, found: &mut ListedInstance, pods: &[Pod]) {
         let token = &found.instance.token;
         let runs = |pod: &&Pod| token.split('/').next() == Some(identity(pod).0);
         let Some(name) = pods.iter().find(runs).and_then(machine) else {

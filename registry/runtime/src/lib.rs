@@ -16,7 +16,7 @@ use std::{
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
     features::upgrades::setting::ReleaseSetting,
-    instance::{Capabilities, Change, Found, Instance, SpawnSpec},
+    instance::{Capabilities, Instance, ListedInstance, RuntimeChange, SpawnSpec},
     types::disks::ShortVolume,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
@@ -332,7 +332,7 @@ pub trait Runtime: Send + Sync {
 
     /// Lists every instance of this network, running or not, including those that an earlier process of the
     /// registry started; reports changes from now on.
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>>;
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>>;
 
     /// Stops an instance and waits until it is gone: with SIGTERM first, then with SIGKILL.
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>>;
@@ -353,6 +353,6 @@ pub trait Runtime: Send + Sync {
 }
 
 /// Returns the queue through which a runtime reports changes to the reconciler.
-pub fn change_queue() -> (mpsc::Sender<Change>, mpsc::Receiver<Change>) {
+pub fn change_queue() -> (mpsc::Sender<RuntimeChange>, mpsc::Receiver<RuntimeChange>) {
     mpsc::channel(CHANGE_QUEUE)
 }

@@ -29,8 +29,8 @@ use axolotl_registry_core::{
     AuthoritySigner,
     stored::{StoredEpoch, StoredGenesis, Write},
     types::{
-        ledger::{Ledger, Provenance},
         node::NodeRecord,
+        recovery_state::{BallotState, StoreProvenance},
     },
 };
 use axolotl_service::user_file;
@@ -282,9 +282,9 @@ fn adopt_by(
         .map(|(member, place)| NodeRecord::of_member(member, place))
         .collect();
     store.write(&Write::Nodes(records))?;
-    store.write(&Write::Ledger(Ledger {
-        provenance: Provenance::Adopted,
-        ..Ledger::default()
+    store.write(&Write::Ledger(BallotState {
+        provenance: StoreProvenance::Adopted,
+        ..BallotState::default()
     }))?;
     let record = document.epoch();
     let form = Form::short_if(document.axolotl().short_signatures);

@@ -18,7 +18,7 @@ use axolotl_registry::{
     signing::AuthorityKey,
     store::Store,
 };
-use axolotl_registry_core::{AuthoritySigner, Rules, Settings, Warning};
+use axolotl_registry_core::{AuthoritySigner, CoreSettings, Rules, Warning};
 use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -105,7 +105,7 @@ impl App {
         let own = config.data_dir.join("join_token");
         let shared = config.deprecated.join_token_file();
         let setup = Setup {
-            core: Settings {
+            core: CoreSettings {
                 rules: Rules {
                     template_differences: differences,
                     ..config.rules.clone()

@@ -69,7 +69,7 @@ pub(super) enum Caller {
 
 /// The place of a request that is being processed.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct RequestPermit {
     _permit: OwnedSemaphorePermit,
     _busy: Option<Busy>,
 }
@@ -97,14 +97,14 @@ impl Admission {
         &self,
         caller: Caller,
         connection: Option<&Connection>,
-    ) -> Result<Place, RequestFault> {
+    ) -> Result<RequestPermit, RequestFault> {
         let reserved = || match caller {
             Caller::Known => Arc::clone(&self.reserved).try_acquire_owned().ok(),
             Caller::Stranger => None,
         };
         let general = || Arc::clone(&self.requests).try_acquire_owned().ok();
         let permit = reserved().or_else(general).ok_or(RequestFault::Busy)?;
-        Ok(Place {
+        Ok(RequestPermit {
             _permit: permit,
             _busy: connection.map(Connection::busy),
         })
@@ -145,7 +145,7 @@ fn units(bytes: usize) -> u32 {
     u32::try_from(units).unwrap_or(u32::MAX)
 }
 
-impl FromRequestParts<Api> for Place {
+impl FromRequestParts<Api> for RequestPermit {
     type Rejection = ApiError;
 
     /// For calls without a body and without a signature.

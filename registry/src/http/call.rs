@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::{
     Api, REQUEST_TIMEOUT,
-    admission::{Caller, Place},
+    admission::{Caller, RequestPermit},
     audit::Actor,
     error::{ApiError, RequestFault},
     reader::may_read,
@@ -62,7 +62,7 @@ pub(super) struct Call {
     signed: Option<Result<Signed, ApiError>>,
     /// The token that the signer has proven to have.
     token: Option<TokenId>,
-    _place: Place,
+    _place: RequestPermit,
 }
 
 /// The key that signed a request, for layers that see only the answer.

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{
     Api, GatewayAddress,
-    admission::Place,
+    admission::RequestPermit,
     error::{ApiError, RequestFault},
     etag,
 };
@@ -183,13 +183,17 @@ fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
         (status = 304, description = "not modified"),
     )
 )]
-pub(super) async fn page(State(api): State<Api>, headers: HeaderMap, _place: Place) -> Response {
+pub(super) async fn page(
+    State(api): State<Api>,
+    headers: HeaderMap,
+    _place: RequestPermit,
+) -> Response {
     answer(&PAGE, &api, &headers)
 }
 
 /// Redirects a route of EIP-3091, such as `/tx/HASH`, to that view of the page. The target is relative, so that it holds
 /// below a proxy's prefix and cannot name another host.
-pub(super) async fn explorer_link(uri: Uri, _place: Place) -> Redirect {
+pub(super) async fn explorer_link(uri: Uri, _place: RequestPermit) -> Redirect {
     let root = "../".repeat(uri.path().matches('/').skip(1).count());
     let view = uri.path().trim_end_matches('/');
     let query = uri.query().map(|query| format!("?{query}"));
@@ -200,7 +204,7 @@ pub(super) async fn explorer_link(uri: Uri, _place: Place) -> Redirect {
 pub(super) async fn reference(
     State(api): State<Api>,
     headers: HeaderMap,
-    _place: Place,
+    _place: RequestPermit,
 ) -> Response {
     answer(&REFERENCE, &api, &headers)
 }
@@ -213,7 +217,7 @@ pub(super) async fn file(
     State(api): State<Api>,
     uri: Uri,
     headers: HeaderMap,
-    _place: Place,
+    _place: RequestPermit,
 ) -> Result<Response, ApiError> {
     let path = uri.path().strip_prefix(BELOW);
     let file = FILES.iter().find(|file| Some(file.path) == path);
@@ -235,7 +239,7 @@ pub(super) struct PageSettings {
 pub(super) async fn settings(
     State(api): State<Api>,
     headers: HeaderMap,
-    _place: Place,
+    _place: RequestPermit,
 ) -> Json<PageSettings> {
     Json(PageSettings {
         gateway_url: gateway(&api, &headers),

@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     CallError,
-    types::refusal::{Refusal, Refused},
+    types::refusal::{CallRefusal, RecoveryRefusal},
 };
 use axum::{
     Json,
@@ -308,68 +308,72 @@ impl From<RequestSignatureError> for ApiError {
     }
 }
 
-impl From<Refusal> for ApiError {
-    fn from(refusal: Refusal) -> Self {
+impl From<CallRefusal> for ApiError {
+    fn from(refusal: CallRefusal) -> Self {
         let (status, kind) = match &refusal {
-            Refusal::Invalid { .. } | Refusal::TwoLeaders { .. } => {
+            CallRefusal::Invalid { .. } | CallRefusal::TwoLeaders { .. } => {
                 (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
             }
-            Refusal::JoinToken => (StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN),
-            Refusal::Barred => (StatusCode::FORBIDDEN, BLANK),
-            Refusal::UnknownKey => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
-            Refusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, BLANK),
-            Refusal::Replay { .. } => (StatusCode::CONFLICT, problem::REPLAY),
-            Refusal::Incarnation { .. }
-            | Refusal::OtherStart { .. }
-            | Refusal::RunsTwice { .. }
-            | Refusal::OtherVolume
-            | Refusal::VolumeTaken { .. } => (StatusCode::CONFLICT, BLANK),
-            Refusal::LabelTaken { .. } => (StatusCode::CONFLICT, problem::LABEL_TAKEN),
-            Refusal::StoreLost { .. } => (StatusCode::CONFLICT, problem::STORE_LOST),
-            Refusal::OtherChain { .. } => (StatusCode::CONFLICT, problem::OTHER_CHAIN),
-            Refusal::Limits { .. } | Refusal::ObserverLimits { .. } => {
+            CallRefusal::JoinToken => (StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN),
+            CallRefusal::Barred => (StatusCode::FORBIDDEN, BLANK),
+            CallRefusal::UnknownKey => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
+            CallRefusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, BLANK),
+            CallRefusal::Replay { .. } => (StatusCode::CONFLICT, problem::REPLAY),
+            CallRefusal::Incarnation { .. }
+            | CallRefusal::OtherStart { .. }
+            | CallRefusal::RunsTwice { .. }
+            | CallRefusal::OtherVolume
+            | CallRefusal::VolumeTaken { .. } => (StatusCode::CONFLICT, BLANK),
+            CallRefusal::LabelTaken { .. } => (StatusCode::CONFLICT, problem::LABEL_TAKEN),
+            CallRefusal::StoreLost { .. } => (StatusCode::CONFLICT, problem::STORE_LOST),
+            CallRefusal::OtherChain { .. } => (StatusCode::CONFLICT, problem::OTHER_CHAIN),
+            CallRefusal::Limits { .. } | CallRefusal::ObserverLimits { .. } => {
                 (StatusCode::UNPROCESSABLE_ENTITY, problem::LIMITS)
             }
-            Refusal::StillForming => (StatusCode::CONFLICT, problem::FORMING),
-            Refusal::HasSeat { .. }
-            | Refusal::EarlierKey { .. }
-            | Refusal::Equivocated { .. }
-            | Refusal::DataNeeded { .. }
-            | Refusal::RealChain { .. }
-            | Refusal::NotStartable { .. }
-            | Refusal::AlreadyRunning { .. }
-            | Refusal::StartFenced { .. }
-            | Refusal::NothingMissing
-            | Refusal::NotRunning { .. } => (StatusCode::CONFLICT, BLANK),
-            Refusal::NothingKept { .. } => (StatusCode::NOT_FOUND, BLANK),
-            Refusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, BLANK),
-            Refusal::TooManyTokens => (StatusCode::CONFLICT, BLANK),
-            Refusal::NoSuchNode { .. } => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
-            Refusal::Quorum { .. } | Refusal::UpgradeStopsChain { .. } => {
+            CallRefusal::StillForming => (StatusCode::CONFLICT, problem::FORMING),
+            CallRefusal::HasSeat { .. }
+            | CallRefusal::EarlierKey { .. }
+            | CallRefusal::Equivocated { .. }
+            | CallRefusal::DataNeeded { .. }
+            | CallRefusal::RealChain { .. }
+            | CallRefusal::NotStartable { .. }
+            | CallRefusal::AlreadyRunning { .. }
+            | CallRefusal::StartFenced { .. }
+            | CallRefusal::NothingMissing
+            | CallRefusal::NotRunning { .. } => (StatusCode::CONFLICT, BLANK),
+            CallRefusal::NothingKept { .. } => (StatusCode::NOT_FOUND, BLANK),
+            CallRefusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, BLANK),
+            CallRefusal::TooManyTokens => (StatusCode::CONFLICT, BLANK),
+            CallRefusal::NoSuchNode { .. } => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
+            CallRefusal::Quorum { .. } | CallRefusal::UpgradeStopsChain { .. } => {
                 (StatusCode::CONFLICT, problem::QUORUM)
             }
-            Refusal::NothingToUpgrade
-            | Refusal::RunsRelease { .. }
-            | Refusal::UpgradeUnderWay { .. }
-            | Refusal::NoUpgrade
-            | Refusal::NoWayBack { .. }
-            | Refusal::ForkBetween { .. }
-            | Refusal::ForkUnknown { .. }
-            | Refusal::ForkTooSoon { .. }
-            | Refusal::ForkRefused { .. }
-            | Refusal::Owners { .. }
-            | Refusal::ParamsBetween
-            | Refusal::ParamsUnknown { .. }
-            | Refusal::ParamsTooSoon { .. }
-            | Refusal::ParamsRefused { .. }
-            | Refusal::ProposalOpen { .. }
-            | Refusal::Maintenance(_)
-            | Refusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
-            Refusal::Recovery(Refused::OneThing) => (StatusCode::UNPROCESSABLE_ENTITY, BLANK),
-            Refusal::Recovery(Refused::NoChain) => (StatusCode::CONFLICT, problem::FORMING),
-            Refusal::Recovery(_) => (StatusCode::CONFLICT, problem::QUORUM),
-            Refusal::Full => (StatusCode::SERVICE_UNAVAILABLE, BLANK),
-            Refusal::TooMany => (StatusCode::TOO_MANY_REQUESTS, BLANK),
+            CallRefusal::NothingToUpgrade
+            | CallRefusal::RunsRelease { .. }
+            | CallRefusal::UpgradeUnderWay { .. }
+            | CallRefusal::NoUpgrade
+            | CallRefusal::NoWayBack { .. }
+            | CallRefusal::ForkBetween { .. }
+            | CallRefusal::ForkUnknown { .. }
+            | CallRefusal::ForkTooSoon { .. }
+            | CallRefusal::ForkRefused { .. }
+            | CallRefusal::Owners { .. }
+            | CallRefusal::ParamsBetween
+            | CallRefusal::ParamsUnknown { .. }
+            | CallRefusal::ParamsTooSoon { .. }
+            | CallRefusal::ParamsRefused { .. }
+            | CallRefusal::ProposalOpen { .. }
+            | CallRefusal::Maintenance(_)
+            | CallRefusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
+            CallRefusal::Recovery(RecoveryRefusal::OneThing) => {
+                (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
+            }
+            CallRefusal::Recovery(RecoveryRefusal::NoChain) => {
+                (StatusCode::CONFLICT, problem::FORMING)
+            }
+            CallRefusal::Recovery(_) => (StatusCode::CONFLICT, problem::QUORUM),
+            CallRefusal::Full => (StatusCode::SERVICE_UNAVAILABLE, BLANK),
+            CallRefusal::TooMany => (StatusCode::TOO_MANY_REQUESTS, BLANK),
         };
         Self::of_kind(status, kind, &refusal)
     }

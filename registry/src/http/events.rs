@@ -19,7 +19,7 @@ use super::{
 };
 use crate::service::Registry;
 
-struct Reader {
+struct EventSubscription {
     registry: Registry,
     newest: watch::Receiver<u64>,
     last: u64,
@@ -28,7 +28,7 @@ struct Reader {
     _busy: Option<Busy>,
 }
 
-impl Reader {
+impl EventSubscription {
     /// Returns the next event; `None` when the registry ends.
     async fn next(&mut self) -> Option<Event> {
         loop {
@@ -95,7 +95,7 @@ pub(super) async fn events(
         .clone()
         .try_acquire_owned()
         .map_err(|_| RequestFault::Busy)?;
-    let reader = Reader {
+    let reader = EventSubscription {
         newest: api.registry.newest_event(),
         registry: api.registry,
         last,

@@ -178,7 +178,7 @@ impl Live {
     }
 }
 
-struct Reader {
+struct LiveSubscription {
     ready: VecDeque<Bytes>,
     changes: broadcast::Receiver<Bytes>,
     ending: CancellationToken,
@@ -186,7 +186,7 @@ struct Reader {
     _busy: Option<Busy>,
 }
 
-impl Reader {
+impl LiveSubscription {
     /// Returns what is sent next; `None` when the reader is too far behind, or the registry ends.
     async fn next(&mut self) -> Option<Bytes> {
         if let Some(text) = self.ready.pop_front() {
@@ -221,7 +221,7 @@ pub(super) async fn live(State(api): State<Api>, call: Call) -> Result<Response,
     let last = last_event_id(call.headers())?;
     let place = api.live.place()?;
     let (ready, changes) = api.live.subscribe(&api.registry, last).await?;
-    let reader = Reader {
+    let reader = LiveSubscription {
         ready,
         changes,
         ending: api.registry.ending().clone(),

@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 use super::{
     Api,
     error::{ApiError, RequestFault},
-    reader::Reader,
+    reader::ReadCall,
 };
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -39,7 +39,7 @@ pub(super) struct SamplesQuery {
 )]
 pub(super) async fn samples(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
     query: Result<Query<SamplesQuery>, QueryRejection>,
 ) -> Result<Json<SamplesResponse>, ApiError> {
     let Query(query) = query.map_err(|rejection| RequestFault::BadQuery {
@@ -72,7 +72,7 @@ pub(super) async fn samples(
 )]
 pub(super) async fn incidents(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
 ) -> Result<Json<IncidentsResponse>, ApiError> {
     Ok(Json(
         api.registry

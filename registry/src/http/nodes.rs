@@ -15,7 +15,7 @@ use super::{
     Api,
     call::Call,
     error::{ApiError, RequestFault},
-    reader::Reader,
+    reader::ReadCall,
 };
 
 /// Register a node
@@ -75,7 +75,7 @@ pub(super) async fn frontier(
 )]
 pub(super) async fn discover(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
 ) -> Result<Json<DiscoverResponse>, ApiError> {
     Ok(Json(
         api.registry

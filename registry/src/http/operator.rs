@@ -10,7 +10,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::types::{
     node::Leaving,
-    refusal::{FieldFault, Refusal},
+    refusal::{CallRefusal, RequestFieldFault},
     rights::Standing,
 };
 use axum::{
@@ -47,7 +47,7 @@ use crate::store::StoreCopy;
 )]
 pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepted {
     let request: ScaleRequest = call.json()?;
-    let invalid = |field, fault| ApiError::from(Refusal::Invalid { field, fault });
+    let invalid = |field, fault| ApiError::from(CallRefusal::Invalid { field, fault });
     let answer = match (request.target_nodes, request.target_observers) {
         (Some(target), None) => {
             api.registry
@@ -59,10 +59,13 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
                 .call(move |core, at| core.admin().scale_observers(at, requested))
                 .await?
         }
-        (None, None) => return Err(invalid("target_nodes", FieldFault::Missing)),
+        (None, None) => return Err(invalid("target_nodes", RequestFieldFault::Missing)),
         (Some(_), Some(_)) => {
             let other = "target_nodes";
-            return Err(invalid("target_observers", FieldFault::Beside { other }));
+            return Err(invalid(
+                "target_observers",
+                RequestFieldFault::Beside { other },
+            ));
         }
     };
     Ok((StatusCode::ACCEPTED, Json(answer)))

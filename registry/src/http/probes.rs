@@ -6,7 +6,7 @@ use axum::{extract::State, http::header, response::IntoResponse};
 use super::{
     Api,
     error::{ApiError, RequestFault},
-    reader::Reader,
+    reader::ReadCall,
 };
 
 pub(super) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -51,7 +51,7 @@ pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiEr
 )]
 pub(super) async fn metrics(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
 ) -> Result<impl IntoResponse, ApiError> {
     let status = api.registry.status().await?;
     let backups = api

@@ -8,15 +8,15 @@ use axum::{extract::FromRequestParts, http::request::Parts};
 
 use super::{
     Api,
-    admission::Place,
+    admission::RequestPermit,
     audit::socket_peer,
     call::verify,
     error::{ApiError, RequestFault},
 };
 
 /// A call that reads, from a caller who may: without a body, with its place.
-pub(super) struct Reader {
-    _place: Place,
+pub(super) struct ReadCall {
+    _place: RequestPermit,
 }
 
 /// Checks that a caller may read.
@@ -42,13 +42,13 @@ pub(super) fn may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
     Err(RequestFault::ReadToken.into())
 }
 
-impl FromRequestParts<Api> for Reader {
+impl FromRequestParts<Api> for ReadCall {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         may_read(parts, api)?;
         Ok(Self {
-            _place: Place::from_request_parts(parts, api).await?,
+            _place: RequestPermit::from_request_parts(parts, api).await?,
         })
     }
 }

@@ -22,7 +22,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     Api, REQUEST_TIMEOUT,
-    admission::Place,
+    admission::RequestPermit,
     audit::socket_peer,
     backups,
     call::{self, OnControlSocket, Signer},
@@ -115,7 +115,7 @@ pub fn router(api: Api) -> Router {
     let document = Bytes::from(document.to_json().expect("the document has a form in JSON"));
     let document = ([(header::CONTENT_TYPE, "application/json")], document);
     router
-        .route("/openapi.json", get(async move |_: Place| document))
+        .route("/openapi.json", get(async move |_: RequestPermit| document))
         .route("/docs", get(dashboard::reference))
         .route("/tx/{*id}", get(dashboard::explorer_link))
         .route("/block/{*id}", get(dashboard::explorer_link))

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::{Api, error::ApiError, etag, reader::Reader, unchanged};
+use super::{Api, error::ApiError, etag, reader::ReadCall, unchanged};
 
 /// Status of the network
 ///
@@ -25,7 +25,7 @@ use super::{Api, error::ApiError, etag, reader::Reader, unchanged};
 )]
 pub(super) async fn status(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     // Read first: a change during the call must not be missed.
@@ -57,7 +57,7 @@ pub(super) async fn status(
 )]
 pub(super) async fn membership(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
 ) -> Result<Json<MembershipResponse>, ApiError> {
     Ok(Json(api.registry.membership().await?))
 }

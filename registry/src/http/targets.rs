@@ -6,7 +6,7 @@ use axum::{Json, extract::State};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Api, error::ApiError, reader::Reader};
+use super::{Api, error::ApiError, reader::ReadCall};
 
 /// One node, in the form that `http_sd_configs` reads.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -51,7 +51,7 @@ fn target(node: &NodeStatus) -> Option<ScrapeTarget> {
 )]
 pub(super) async fn targets(
     State(api): State<Api>,
-    _reader: Reader,
+    _reader: ReadCall,
 ) -> Result<Json<Vec<ScrapeTarget>>, ApiError> {
     let status = api.registry.status().await?;
     Ok(Json(status.nodes.values().filter_map(target).collect()))

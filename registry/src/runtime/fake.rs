@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
-    Attempt, Capabilities, Change, Crash, Exit, Found, Instance, Origin, Runtime, RuntimeError,
-    RuntimeFault, SpawnSpec,
+    Attempt, Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, Runtime,
+    RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
 };
 
 #[derive(Debug, Default)]
@@ -26,12 +26,12 @@ struct Inner {
 #[derive(Clone, Debug)]
 pub struct FakeRuntime {
     inner: Arc<Mutex<Inner>>,
-    changes: mpsc::Sender<Change>,
+    changes: mpsc::Sender<RuntimeChange>,
 }
 
 impl FakeRuntime {
     /// Returns a machine on which nothing runs.
-    pub fn new(changes: mpsc::Sender<Change>) -> Self {
+    pub fn new(changes: mpsc::Sender<RuntimeChange>) -> Self {
         Self {
             inner: Arc::default(),
             changes,
@@ -39,7 +39,7 @@ impl FakeRuntime {
     }
 
     /// Returns the same machine, whose ends are reported to another listener.
-    pub fn heard_by(&self, changes: mpsc::Sender<Change>) -> Self {
+    pub fn heard_by(&self, changes: mpsc::Sender<RuntimeChange>) -> Self {
         Self {
             inner: self.inner.clone(),
             changes,
@@ -69,7 +69,10 @@ impl FakeRuntime {
             let trace = (instance, exit.clone());
             self.inner.lock().ended.insert(node.clone(), trace);
             // A receiver that is gone was killed together with its registry.
-            let _ = self.changes.send(Change::Ended { node, token, exit }).await;
+            let _ = self
+                .changes
+                .send(RuntimeChange::Ended { node, token, exit })
+                .await;
         }
     }
 }
@@ -127,11 +130,11 @@ impl Runtime for FakeRuntime {
         ready(Ok(nodes.cloned().collect())).boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         let inner = self.inner.lock();
-        let found = |instance: &Instance, ended: Option<&Exit>| Found {
+        let found = |instance: &Instance, ended: Option<&Exit>| ListedInstance {
             instance: instance.clone(),
-            origin: Origin::Registry,
+            origin: InstanceOrigin::Registry,
             ended: ended.cloned(),
         };
         let running = inner.running.values().map(|instance| found(instance, None));

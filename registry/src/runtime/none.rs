@@ -4,7 +4,7 @@ use axolotl_common::NodeId;
 use futures::future::{BoxFuture, FutureExt, ready};
 
 use super::{
-    Attempt, Capabilities, Found, Instance, Runtime, RuntimeError, RuntimeFault, SpawnSpec,
+    Attempt, Capabilities, Instance, ListedInstance, Runtime, RuntimeError, RuntimeFault, SpawnSpec,
 };
 
 /// Starts nothing.
@@ -45,7 +45,7 @@ impl Runtime for NoRuntime {
         ready(Ok(Vec::new())).boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         ready(Ok(Vec::new())).boxed()
     }
 

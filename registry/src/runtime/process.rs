@@ -53,8 +53,9 @@ use tokio_util::sync::CancellationToken;
 pub use self::handle::ProcessHandle;
 use self::{readers::Readers, releases::ReleaseCopies};
 use super::{
-    Attempt, Capabilities, Change, Crash, Exit, Found, Instance, KEY_FILE, NodeFile, Origin,
-    PortBases, ReaderSpec, Runtime, RuntimeError, RuntimeFault, SpawnSpec, crash_of, disk,
+    Attempt, Capabilities, Crash, Exit, Instance, InstanceOrigin, KEY_FILE, ListedInstance,
+    NodeFile, PortBases, ReaderSpec, Runtime, RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
+    crash_of, disk,
     marker::{self, MARKER, Marker},
     node_settings,
     ports::Ports,
@@ -145,7 +146,7 @@ fn start_time_of(instance: &Instance) -> u64 {
 
 struct Inner {
     options: ProcessOptions,
-    changes: mpsc::Sender<Change>,
+    changes: mpsc::Sender<RuntimeChange>,
     releases: ReleaseCopies,
     readers: Readers,
     /// Watched processes by pid; normally one for each managed node.
@@ -167,7 +168,7 @@ fn describe(status: ExitStatus) -> Exit {
 
 impl ProcessRuntime {
     /// Returns a runtime that reports ends through `changes`. Must be called inside a tokio runtime.
-    pub fn new(options: ProcessOptions, changes: mpsc::Sender<Change>) -> Self {
+    pub fn new(options: ProcessOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
         let runtime = Self(Arc::new(Inner {
             releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
             options,
@@ -364,7 +365,7 @@ impl ProcessRuntime {
 
     async fn tell_gone(&self, pid: u32, watched: Watched, exit: Exit) {
         self.0.watched.lock().remove(&pid);
-        let ended = Change::Ended {
+        let ended = RuntimeChange::Ended {
             node: watched.instance.node,
             token: watched.instance.token,
             exit: match watched.starved.is_cancelled() {
@@ -434,7 +435,7 @@ impl ProcessRuntime {
     }
 
     /// Returns the newest running start of each node, then the nodes that ended and have left their data.
-    fn find(&self) -> io::Result<Vec<Found>> {
+    fn find(&self) -> io::Result<Vec<ListedInstance>> {
         let with_data = self.nodes_with_data()?;
         let mut found = marker::find(&self.0.options.store_id)?;
         // A copy of the store in another directory sees these markers too, and must leave the processes alone.
@@ -446,23 +447,23 @@ impl ProcessRuntime {
                 self.watch_adopted(pid, start_time, &marker)?;
             }
         }
-        let mut all: Vec<Found> = self
+        let mut all: Vec<ListedInstance> = self
             .0
             .watched
             .lock()
             .values()
-            .map(|watched| Found {
+            .map(|watched| ListedInstance {
                 instance: watched.instance.clone(),
-                origin: Origin::Registry,
+                origin: InstanceOrigin::Registry,
                 ended: None,
             })
             .collect();
         all.sort_by_key(|found| std::cmp::Reverse(found.instance.generation));
         for node in with_data {
             if !all.iter().any(|found| found.instance.node == node) {
-                all.push(Found {
+                all.push(ListedInstance {
                     ended: Some(self.trace_of(&node)),
-                    origin: Origin::Registry,
+                    origin: InstanceOrigin::Registry,
                     instance: Instance {
                         node,
                         generation: 0,
@@ -680,7 +681,7 @@ impl Runtime for ProcessRuntime {
         })
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move { self.find().map_err(|fault| Attempt::List.failed(fault)) }.boxed()
     }
 

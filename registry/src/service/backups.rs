@@ -4,7 +4,7 @@ use axolotl_common::{
     Appointment, Hash, KeyPair, NodeId, Signature,
     registry_api::{ArchiveProgress, ArchiveReceipt, SnapshotTicket},
 };
-use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
+use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::CallRefusal};
 
 use super::{Registry, ServiceError};
 use crate::{signing::SigningFault, store::StoreCopy};
@@ -48,9 +48,9 @@ impl Registry {
             owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.at().wall_ms);
             let (core, settings) = (&owned.core, owned.core.settings());
             let chain = core.state().membership.chain();
-            let chain = chain.ok_or(CallError::from(Refusal::StillForming))?;
+            let chain = chain.ok_or(CallError::from(CallRefusal::StillForming))?;
             let Some((node, urls)) = core.views().backup_endpoint(&label) else {
-                return Err(CallError::from(Refusal::NoSuchNode { node: label }).into());
+                return Err(CallError::from(CallRefusal::NoSuchNode { node: label }).into());
             };
             let mut ticket = SnapshotTicket {
                 genesis: chain.document.hash(),

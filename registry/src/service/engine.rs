@@ -1,12 +1,12 @@
 //! What runtimes of several machines know: the instances on record, and who holds the lease.
 
-use axolotl_registry_core::{instance::Found, kernel::fleet::lifecycle::Managed};
+use axolotl_registry_core::{instance::ListedInstance, kernel::fleet::lifecycle::Managed};
 
 use super::{Registry, ServiceError};
 
 impl Registry {
     /// Returns the instances on record whose machines may not answer now.
-    pub async fn instances(&self) -> Result<Vec<Found>, ServiceError> {
+    pub async fn instances(&self) -> Result<Vec<ListedInstance>, ServiceError> {
         self.run(|owned, _| {
             let managed = owned.core.state().fleet.managed().values();
             Ok(managed.filter_map(Managed::on_record).collect())

@@ -14,10 +14,10 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     Rules,
-    instance::{Crash, Exit, Origin},
+    instance::{Crash, Exit, InstanceOrigin},
     plan::{Action, Plan},
     stored::Write,
-    types::refusal::Refusal,
+    types::refusal::CallRefusal,
 };
 
 use super::*;
@@ -26,7 +26,7 @@ use crate::{
     reconciler::Reconciler,
     runtime::{FakeRuntime, Runtime, change_queue},
 };
-use axolotl_registry_core::instance::{Capabilities, Change};
+use axolotl_registry_core::instance::{Capabilities, RuntimeChange};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -41,7 +41,7 @@ fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
         ..Rules::for_validators(genesis_nodes)
     };
     Setup {
-        core: Settings {
+        core: CoreSettings {
             rules,
             genesis: GenesisTemplate::development(&Timing::default()),
             authority: key(99).into(),
@@ -117,7 +117,7 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
                     shown = Some(hash);
                 }
             }
-            Err(ServiceError::Call(CallError::Refused(Refusal::Replay { .. }))) => {}
+            Err(ServiceError::Call(CallError::Refused(CallRefusal::Replay { .. }))) => {}
             Err(error) => {
                 assert!(registry.ending().is_cancelled(), "{error}");
                 return (shown, false);
@@ -409,8 +409,8 @@ const COMPOSE: Capabilities = Capabilities {
 };
 
 /// A node as a compose file makes it; `ended` unless it runs.
-fn given(i: u64, ended: Option<Exit>) -> Found {
-    Found {
+fn given(i: u64, ended: Option<Exit>) -> ListedInstance {
+    ListedInstance {
         instance: Instance {
             node: NodeId::numbered(i),
             generation: 0,
@@ -421,7 +421,7 @@ fn given(i: u64, ended: Option<Exit>) -> Found {
             public_rpc_url: None,
             machine: None,
         },
-        origin: Origin::Given,
+        origin: InstanceOrigin::Given,
         ended,
     }
 }
@@ -490,7 +490,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     registry.observe(found, Vec::new(), false).await.unwrap();
     let plan = registry.plan().await.unwrap();
     assert_eq!(plan.actions, [Action::Start(NodeId::numbered(2))]);
-    let change = Change::Started(given(3, None));
+    let change = RuntimeChange::Started(given(3, None));
     registry
         .input(move |core, at| core.runtime().instance_changed(at, change))
         .await
@@ -537,7 +537,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_newer_store_made_is_left_alone() {
-    let found = || Found {
+    let found = || ListedInstance {
         instance: Instance {
             node: NodeId::numbered(9),
             generation: 1,
@@ -546,7 +546,7 @@ async fn what_a_newer_store_made_is_left_alone() {
             public_rpc_url: None,
             machine: None,
         },
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         ended: None,
     };
     for (given, doubles) in [(8, 0), (9, 1)] {

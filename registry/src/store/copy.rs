@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, path::Path};
 use axolotl_common::{Appointment, PublicKey};
 use axolotl_registry_core::{
     stored::StartRecord,
-    types::ledger::{Ledger, Provenance},
+    types::recovery_state::{BallotState, StoreProvenance},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -72,7 +72,7 @@ impl Store {
         let starts = self.all(Table::Starts, StartRecord::start)?;
         if let Some(newest) = starts.into_keys().next_back() {
             content.remove(Table::Starts, start_key(newest));
-            if let Some(ledger) = self.get_meta::<Ledger>(LEDGER)? {
+            if let Some(ledger) = self.get_meta::<BallotState>(LEDGER)? {
                 content.put_meta(LEDGER, &ledger.without(newest));
             }
         }
@@ -115,7 +115,7 @@ impl Store {
     pub fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
         let mut content = Batch::default();
-        let (mut has_chain, mut ledger) = (false, Ledger::default());
+        let (mut has_chain, mut ledger) = (false, BallotState::default());
         for (name, entries) in &copy.trees {
             let unknown = || StoreError::UnknownEntry { tree: name.clone() };
             let table: Table = name.parse().map_err(|_| unknown())?;
@@ -130,7 +130,7 @@ impl Store {
             }
         }
         if has_chain {
-            ledger.provenance = Provenance::Restored;
+            ledger.provenance = StoreProvenance::Restored;
             content.put_meta(LEDGER, &ledger);
         }
         content.put_meta("format", &FORMAT);

@@ -10,7 +10,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     stored::{StoredEpoch, WriteRefusal},
-    types::ledger::{Intent, Ledger},
+    types::recovery_state::{BallotState, RecoveryIntent},
 };
 
 use super::*;
@@ -128,8 +128,8 @@ fn start(counter: u64, id: u8) -> RegistryStart {
     }
 }
 
-fn ledger(ballot: Ballot) -> Ledger {
-    Ledger::default().with(Intent {
+fn ledger(ballot: Ballot) -> BallotState {
+    BallotState::default().with(RecoveryIntent {
         ballot,
         epoch: Epoch(0),
         sealing: false,

@@ -3,7 +3,7 @@
 use axolotl_common::{SignedRecord, recovery::RegistryStart};
 use axolotl_registry_core::{
     stored::{Write, WriteRefusal},
-    types::{ledger::Ledger, node::NodeRecord},
+    types::{node::NodeRecord, recovery_state::BallotState},
 };
 
 use super::{
@@ -86,7 +86,7 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
             signed,
             epoch,
         } => {
-            let ledger: Ledger = store.get_meta(LEDGER)?.unwrap_or_default();
+            let ledger: BallotState = store.get_meta(LEDGER)?.unwrap_or_default();
             if ledger.newest() != Some(*ballot) {
                 return Err(WriteRefusal::OldBallot(*ballot).into());
             }

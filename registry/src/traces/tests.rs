@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use axolotl_common::registry_api::EventKind;
-use axolotl_registry_core::occurrence::Occurrence;
+use axolotl_registry_core::cluster_event::ClusterEvent;
 use serde_json::{Value, json};
 use strum::VariantNames;
 
@@ -30,7 +30,7 @@ fn validators(numbers: [u64; 4]) -> Value {
 fn the_codes_exist() {
     let of_failures = FAILED.into_iter().chain(RETURNED).chain(EPOCHS);
     for code in of_failures.chain([ADDED, SPAWNED, REMOVED, SIGNED]) {
-        assert!(Occurrence::VARIANTS.contains(&code), "{code}");
+        assert!(ClusterEvent::VARIANTS.contains(&code), "{code}");
     }
 }
 

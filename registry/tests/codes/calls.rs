@@ -5,189 +5,189 @@ use super::*;
 pub(crate) fn refusals() -> Vec<Notice> {
     let node = node(3);
     notices([
-        Refusal::NotStartable { node: node.clone() },
-        Refusal::AlreadyRunning { node: node.clone() },
-        Refusal::StartFenced {
+        CallRefusal::NotStartable { node: node.clone() },
+        CallRefusal::AlreadyRunning { node: node.clone() },
+        CallRefusal::StartFenced {
             why: Fence::ShuttingDown,
         },
-        Refusal::Invalid {
+        CallRefusal::Invalid {
             field: "addresses",
-            fault: FieldFault::Count { min: 1, max: 8 },
+            fault: RequestFieldFault::Count { min: 1, max: 8 },
         },
-        Refusal::JoinToken,
-        Refusal::Barred,
-        Refusal::HasSeat { node: node.clone() },
-        Refusal::EarlierKey {
+        CallRefusal::JoinToken,
+        CallRefusal::Barred,
+        CallRefusal::HasSeat { node: node.clone() },
+        CallRefusal::EarlierKey {
             node: node.clone(),
             now: NodeId::numbered(7),
         },
-        Refusal::NoSuchToken { id: token() },
-        Refusal::TooManyTokens,
-        Refusal::UnknownKey,
-        Refusal::NotYours {
+        CallRefusal::NoSuchToken { id: token() },
+        CallRefusal::TooManyTokens,
+        CallRefusal::UnknownKey,
+        CallRefusal::NotYours {
             claimed: node.clone(),
             known_as: None,
         },
-        Refusal::Replay {
+        CallRefusal::Replay {
             what: "counter",
             got: 5,
             last: 5,
         },
-        Refusal::Incarnation { got: 1, known: 2 },
-        Refusal::OtherStart {
+        CallRefusal::Incarnation { got: 1, known: 2 },
+        CallRefusal::OtherStart {
             label: node.clone(),
             got: 1,
             known: 1,
         },
-        Refusal::OtherVolume,
-        Refusal::VolumeTaken { node: node.clone() },
-        Refusal::LabelTaken { node: node.clone() },
-        Refusal::TwoLeaders { node: node.clone() },
-        Refusal::StoreLost { genesis: genesis() },
-        Refusal::OtherChain {
+        CallRefusal::OtherVolume,
+        CallRefusal::VolumeTaken { node: node.clone() },
+        CallRefusal::LabelTaken { node: node.clone() },
+        CallRefusal::TwoLeaders { node: node.clone() },
+        CallRefusal::StoreLost { genesis: genesis() },
+        CallRefusal::OtherChain {
             got: Hash([8; 32]),
             known: genesis(),
         },
-        Refusal::Full,
-        Refusal::Limits {
+        CallRefusal::Full,
+        CallRefusal::Limits {
             target: 11,
             min: 2,
             max: 10,
         },
-        Refusal::ObserverLimits {
+        CallRefusal::ObserverLimits {
             target: 9,
             min: 0,
             max: 4,
         },
-        Refusal::StillForming,
-        Refusal::NoSuchNode { node: node.clone() },
-        Refusal::RunsTwice { node: node.clone() },
-        Refusal::Equivocated { node: node.clone() },
-        Refusal::RealChain {
+        CallRefusal::StillForming,
+        CallRefusal::NoSuchNode { node: node.clone() },
+        CallRefusal::RunsTwice { node: node.clone() },
+        CallRefusal::Equivocated { node: node.clone() },
+        CallRefusal::RealChain {
             chain_id: ChainId(1_337),
             node: node.clone(),
         },
-        Refusal::NotRunning { node: node.clone() },
-        Refusal::NothingMissing,
-        Refusal::NothingKept { node: node.clone() },
-        Refusal::DataNeeded {
+        CallRefusal::NotRunning { node: node.clone() },
+        CallRefusal::NothingMissing,
+        CallRefusal::NothingKept { node: node.clone() },
+        CallRefusal::DataNeeded {
             node: node.clone(),
             why: KeptFor::OpenRecovery,
         },
-        Refusal::Quorum {
+        CallRefusal::Quorum {
             label: node,
             lack: QuorumLack::Floor { left: 3, min: 4 },
         },
-        Refusal::UpgradeStopsChain {
+        CallRefusal::UpgradeStopsChain {
             lack: QuorumLack::Restart {
                 voting: 2,
                 n: 3,
                 quorum: 3,
             },
         },
-        Refusal::NothingToUpgrade,
-        Refusal::RunsRelease {
+        CallRefusal::NothingToUpgrade,
+        CallRefusal::RunsRelease {
             release: "/opt/axolotl-2".to_owned(),
         },
-        Refusal::UpgradeUnderWay {
+        CallRefusal::UpgradeUnderWay {
             release: "/opt/axolotl-2".to_owned(),
         },
-        Refusal::NoUpgrade,
-        Refusal::NoWayBack {
+        CallRefusal::NoUpgrade,
+        CallRefusal::NoWayBack {
             node: self::node(3),
             found: 2,
             known: 1,
         },
-        Refusal::ForkBetween {
+        CallRefusal::ForkBetween {
             fork: Fork::OSAKA,
             known: Fork::PRAGUE,
         },
-        Refusal::ForkUnknown {
+        CallRefusal::ForkUnknown {
             fork: Fork::OSAKA,
             nodes: vec![self::node(3)],
         },
-        Refusal::Owners {
+        CallRefusal::Owners {
             why: OwnerRefusal::NoSuchOwner { owner: owner() },
         },
-        Refusal::ForkTooSoon {
+        CallRefusal::ForkTooSoon {
             height: Height(95),
             earliest: Height(100),
         },
-        Refusal::ForkRefused {
+        CallRefusal::ForkRefused {
             fault: ForkChangeFault::NothingScheduled,
         },
-        Refusal::ParamsBetween,
-        Refusal::ParamsUnknown {
+        CallRefusal::ParamsBetween,
+        CallRefusal::ParamsUnknown {
             nodes: vec![self::node(3)],
         },
-        Refusal::ParamsTooSoon {
+        CallRefusal::ParamsTooSoon {
             height: Height(95),
             earliest: Height(100),
         },
-        Refusal::ParamsRefused {
+        CallRefusal::ParamsRefused {
             fault: ParamsFault::Scheduled(Height(120_000)),
         },
-        Refusal::ProposalOpen {
+        CallRefusal::ProposalOpen {
             epoch: Epoch(7),
             change: "remove owner acme; unseat node4".to_owned(),
         },
-        Refusal::ValidatorsChange,
-        Refusal::TooMany,
+        CallRefusal::ValidatorsChange,
+        CallRefusal::TooMany,
     ])
 }
 
 pub(crate) fn field_faults() -> Vec<Notice> {
     notices([
-        FieldFault::Missing,
-        FieldFault::Beside {
+        RequestFieldFault::Missing,
+        RequestFieldFault::Beside {
             other: "target_nodes",
         },
-        FieldFault::TooLong { max: 1_024 },
-        FieldFault::TooDeep { max: 8 },
-        FieldFault::TooMany { max: 256 },
-        FieldFault::Count { min: 1, max: 8 },
-        FieldFault::TooLarge { max: 1_000_000 },
-        FieldFault::Role,
-        FieldFault::ObserverLeads,
-        FieldFault::Zero,
-        FieldFault::Address {
+        RequestFieldFault::TooLong { max: 1_024 },
+        RequestFieldFault::TooDeep { max: 8 },
+        RequestFieldFault::TooMany { max: 256 },
+        RequestFieldFault::Count { min: 1, max: 8 },
+        RequestFieldFault::TooLarge { max: 1_000_000 },
+        RequestFieldFault::Role,
+        RequestFieldFault::ObserverLeads,
+        RequestFieldFault::Zero,
+        RequestFieldFault::Address {
             address: "node1:50051".to_owned(),
         },
-        FieldFault::Url,
-        FieldFault::Characters { max: 64 },
-        FieldFault::NotCredible,
+        RequestFieldFault::Url,
+        RequestFieldFault::Characters { max: 64 },
+        RequestFieldFault::NotCredible,
     ])
 }
 
 pub(crate) fn refused_decisions() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
-        Refused::NotAppointed { generation: 1 },
-        Refused::OneThing,
-        Refused::NoChain,
-        Refused::Epoch {
+        RecoveryRefusal::NotAppointed { generation: 1 },
+        RecoveryRefusal::OneThing,
+        RecoveryRefusal::NoChain,
+        RecoveryRefusal::Epoch {
             named: Epoch(7),
             in_force: Epoch(0),
         },
-        Refused::RecordSigned { epoch: Epoch(1) },
-        Refused::QuorumLives {
+        RecoveryRefusal::RecordSigned { epoch: Epoch(1) },
+        RecoveryRefusal::QuorumLives {
             alive: 4,
             n,
             quorum,
         },
-        Refused::ConditionHolds {
+        RecoveryRefusal::ConditionHolds {
             survivors: 2,
             n,
             needed: 2,
         },
-        Refused::NotApproved {
+        RecoveryRefusal::NotApproved {
             epoch: Epoch(1),
             timeline: None,
         },
-        Refused::NobodyReached { n },
-        Refused::NotRefused,
-        Refused::NoLaterTimeline { timeline: Epoch(4) },
-        Refused::TooFewAnswer {
+        RecoveryRefusal::NobodyReached { n },
+        RecoveryRefusal::NotRefused,
+        RecoveryRefusal::NoLaterTimeline { timeline: Epoch(4) },
+        RecoveryRefusal::TooFewAnswer {
             have: 2,
             n,
             needed: 3,

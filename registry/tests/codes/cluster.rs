@@ -283,81 +283,81 @@ pub(crate) fn observer_events() -> Vec<Notice> {
 
 pub(crate) fn forming() -> Vec<Notice> {
     notices([
-        Forming::NodesAwaited {
+        GenesisWait::NodesAwaited {
             registered: 3,
             wanted: 4,
             missing: 1,
             started: vec![node(4)],
             unapproved: vec![node(5), node(6)],
         },
-        Forming::ChainExists { genesis: genesis() },
+        GenesisWait::ChainExists { genesis: genesis() },
     ])
 }
 
-pub(crate) fn occurrences() -> Vec<Notice> {
+pub(crate) fn cluster_events() -> Vec<Notice> {
     let (start, nodes, chain_id) = (2, 4, ChainId(7777));
     let runtime = RuntimeInfo::Process { pid: 4711 };
     let why = Reason::Silent { seconds: Some(15) };
     let four = || (1..=4).map(node).collect::<Vec<_>>();
     notices([
-        Occurrence::CannotHeal {
+        ClusterEvent::CannotHeal {
             fault: Notice::new("no_image", "there is no image axolotl-node"),
         },
-        Occurrence::CanHeal,
-        Occurrence::BlocksStopped {
+        ClusterEvent::CanHeal,
+        ClusterEvent::BlocksStopped {
             epoch: Epoch(1),
             height: Height(120),
             seconds: 20,
         },
-        Occurrence::BlocksResumed {
+        ClusterEvent::BlocksResumed {
             height: Height(121),
             seconds: 34,
         },
-        Occurrence::DataLost {
+        ClusterEvent::DataLost {
             node: NodeId::numbered(3),
         },
-        Occurrence::StartRequested {
+        ClusterEvent::StartRequested {
             node: NodeId::numbered(3),
         },
-        Occurrence::Started {
+        ClusterEvent::Started {
             start,
             chain_id,
             nodes,
         },
-        Occurrence::StartedForming {
+        ClusterEvent::StartedForming {
             start,
             wanted: 4,
             nodes,
         },
-        Occurrence::StartedWithoutStore {
+        ClusterEvent::StartedWithoutStore {
             start,
             genesis: genesis(),
         },
-        Occurrence::StoreLost {
+        ClusterEvent::StoreLost {
             peer_id: "12D3KooW…".to_owned(),
             genesis: genesis(),
         },
-        Occurrence::RuntimeFailed {
+        ClusterEvent::RuntimeFailed {
             fault: Notice::new("engine_silent", "the Docker engine does not answer"),
         },
-        Occurrence::RuntimeReturned,
-        Occurrence::Registered {
+        ClusterEvent::RuntimeReturned,
+        ClusterEvent::Registered {
             node: node(5),
             incarnation: 1,
-            welcome: Welcome::Assigned { label: node(5) },
+            welcome: LabelOrigin::Assigned { label: node(5) },
         },
-        Occurrence::GenesisFormed {
+        ClusterEvent::GenesisFormed {
             chain_id,
             genesis: genesis(),
             validators: four(),
         },
-        Occurrence::Healthy { node: node(3) },
-        Occurrence::Failed {
+        ClusterEvent::Healthy { node: node(3) },
+        ClusterEvent::Failed {
             node: node(3),
             why: why.clone(),
         },
-        Occurrence::Unreachable { node: node(3), why },
-        Occurrence::NotVoting {
+        ClusterEvent::Unreachable { node: node(3), why },
+        ClusterEvent::NotVoting {
             node: node(3),
             symptom: Symptom {
                 code: SymptomCode::NotVoting,
@@ -367,7 +367,7 @@ pub(crate) fn occurrences() -> Vec<Notice> {
                 reporters: vec![node(1), node(2)],
             },
         },
-        Occurrence::Equivocated {
+        ClusterEvent::Equivocated {
             node: node(3),
             symptom: Symptom {
                 code: SymptomCode::Equivocating,
@@ -377,62 +377,62 @@ pub(crate) fn occurrences() -> Vec<Notice> {
                 reporters: vec![node(1)],
             },
         },
-        Occurrence::VotesAgain { node: node(3) },
-        Occurrence::IncidentDetected {
+        ClusterEvent::VotesAgain { node: node(3) },
+        ClusterEvent::IncidentDetected {
             node: Some(node(3)),
-            cause: (&Occurrence::DataLost { node: node(3) }).into(),
+            cause: (&ClusterEvent::DataLost { node: node(3) }).into(),
         },
-        Occurrence::CaughtUp { node: node(5) },
-        Occurrence::StartedVoting { node: node(5) },
-        Occurrence::IncidentMeasured {
+        ClusterEvent::CaughtUp { node: node(5) },
+        ClusterEvent::StartedVoting { node: node(5) },
+        ClusterEvent::IncidentMeasured {
             incident: 12,
             longest_wait_ms: Some(180),
         },
-        Occurrence::Leads { node: node(3) },
-        Occurrence::NodeAdded {
+        ClusterEvent::Leads { node: node(3) },
+        ClusterEvent::NodeAdded {
             node: node(5),
             why: Need::More { have: 4, wanted: 5 },
         },
-        Occurrence::Spawned {
+        ClusterEvent::Spawned {
             node: node(5),
             runtime: runtime.clone(),
         },
-        Occurrence::Restarted {
+        ClusterEvent::Restarted {
             node: node(3),
             runtime: runtime.clone(),
         },
-        Occurrence::StartedByHand {
+        ClusterEvent::StartedByHand {
             node: node(3),
             runtime,
         },
-        Occurrence::Exited {
+        ClusterEvent::Exited {
             node: node(3),
             how: Crash::Signal { signal: 9 },
             wait_ms: 250,
             crashes: 1,
         },
-        Occurrence::Stopped {
+        ClusterEvent::Stopped {
             node: node(3),
             how: Stop::ByHand,
         },
-        Occurrence::StoppedByRegistry { node: node(3) },
-        Occurrence::TakenOut { node: node(3) },
-        Occurrence::RemovalDecided {
+        ClusterEvent::StoppedByRegistry { node: node(3) },
+        ClusterEvent::TakenOut { node: node(3) },
+        ClusterEvent::RemovalDecided {
             node: node(5),
             why: Removal::Surplus,
         },
-        Occurrence::Removed { node: node(5) },
-        Occurrence::EpochSigned {
+        ClusterEvent::Removed { node: node(5) },
+        ClusterEvent::EpochSigned {
             epoch: Epoch(2),
             why: SeatChange::Added { node: node(5) },
         },
-        Occurrence::EpochInForce {
+        ClusterEvent::EpochInForce {
             epoch: Epoch(2),
             validators: four(),
             quorum: 3,
         },
-        Occurrence::EpochVoid { epoch: Epoch(2) },
-        Occurrence::NoBlocks {
+        ClusterEvent::EpochVoid { epoch: Epoch(2) },
+        ClusterEvent::NoBlocks {
             node: Some(node(1)),
             height: Height(90),
             epoch: Epoch(1),
@@ -441,39 +441,39 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             peers: 1,
             reason: "no block for 10.0 s despite pending work".to_owned(),
         },
-        Occurrence::Scaled {
+        ClusterEvent::Scaled {
             delay_s: 600,
             have: 4,
             wanted: 5,
             failed: vec![node(3)],
         },
-        Occurrence::Leaving {
+        ClusterEvent::Leaving {
             unique_state: Some([Height(0), Height(1_200)]),
             node: node(3),
             how: Leaving::Drain,
             votes: true,
         },
-        Occurrence::KillRequested { node: node(3) },
-        Occurrence::Approved { node: node(7) },
-        Occurrence::Revoked { node: node(7) },
-        Occurrence::Endorsed {
+        ClusterEvent::KillRequested { node: node(3) },
+        ClusterEvent::Approved { node: node(7) },
+        ClusterEvent::Revoked { node: node(7) },
+        ClusterEvent::Endorsed {
             owner: owner(),
             key: PublicKey([7; 32]),
         },
-        Occurrence::EndorsementRevoked {
+        ClusterEvent::EndorsementRevoked {
             owner: owner(),
             key: PublicKey([7; 32]),
         },
-        Occurrence::JoinTokenReplaced,
-        Occurrence::TokenIssued { id: token() },
-        Occurrence::TokenRevoked { id: token() },
-        Occurrence::AdminCall(axolotl_registry_core::types::admin_call::AdminCall {
+        ClusterEvent::JoinTokenReplaced,
+        ClusterEvent::TokenIssued { id: token() },
+        ClusterEvent::TokenRevoked { id: token() },
+        ClusterEvent::AdminCall(axolotl_registry_core::types::admin_call::AdminCall {
             actor: "ann".into(),
             uid: None,
             method: "POST".into(),
             path: "/scale".into(),
             body: None,
         }),
-        Occurrence::ShuttingDown { stopping: four() },
+        ClusterEvent::ShuttingDown { stopping: four() },
     ])
 }

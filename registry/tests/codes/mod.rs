@@ -20,7 +20,8 @@ use axolotl_common::{
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    BackupWarning, DiskWarning, Forming, HistoryWarning, ReportAnswer, Warning,
+    BackupWarning, DiskWarning, GenesisWait, HistoryWarning, ReportAnswer, Warning,
+    cluster_event::ClusterEvent,
     features::{
         health::{conditions::ChainFault, readiness::Risk},
         history::types::{DataStep, KeptFor},
@@ -29,7 +30,6 @@ use axolotl_registry_core::{
     },
     instance::Crash,
     kernel::recovery::{Advice, Lack, Objection, Summary},
-    occurrence::Occurrence,
     plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
     reason::{Fence, Reason, Removal, Stop},
     types::{
@@ -38,7 +38,7 @@ use axolotl_registry_core::{
         node::Leaving,
         platform::Platform,
         policy::Declaration,
-        refusal::{FieldFault, Refusal, Refused, Welcome},
+        refusal::{CallRefusal, LabelOrigin, RecoveryRefusal, RequestFieldFault},
     },
 };
 use strum::VariantNames;
@@ -162,7 +162,7 @@ fn tables() -> Vec<Table> {
             samples(ChainFault::declarations()),
         ),
         readiness::remedies(),
-        readiness::brakes(),
+        readiness::inhibitors(),
         readiness::risks(),
         maintenance::steps(),
         maintenance::refused(),
@@ -216,7 +216,7 @@ fn tables() -> Vec<Table> {
         table(
             "Before the genesis",
             "`forming` in `GET /status`.",
-            Forming::VARIANTS,
+            GenesisWait::VARIANTS,
             forming(),
         ),
         Table {
@@ -235,8 +235,8 @@ fn tables() -> Vec<Table> {
                  operators have the code of their event. Events of the kinds `recovery` and `decision` have the \
                  codes of [steps](#steps-of-a-recovery) and of [what is waited for](#what-the-registry-waits-for) \
                  too.",
-                Occurrence::VARIANTS,
-                occurrences(),
+                ClusterEvent::VARIANTS,
+                cluster_events(),
             )
         },
         table(
@@ -349,14 +349,14 @@ fn tables() -> Vec<Table> {
             ..table(
                 "Refused calls",
                 "`code` of a problem document.",
-                Refusal::VARIANTS,
+                CallRefusal::VARIANTS,
                 refusals(),
             )
         },
         table(
             "Invalid fields",
             "`fault` in the data of `invalid`.",
-            FieldFault::VARIANTS,
+            RequestFieldFault::VARIANTS,
             field_faults(),
         ),
         Table {
@@ -364,7 +364,7 @@ fn tables() -> Vec<Table> {
             ..table(
                 "Refused decisions about recoveries",
                 "`code` of a problem document, in answer to `POST /recover`.",
-                Refused::VARIANTS,
+                RecoveryRefusal::VARIANTS,
                 refused_decisions(),
             )
         },

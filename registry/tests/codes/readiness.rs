@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::{kernel::planner::permits::Brake, types::remedy::Remedy};
+use axolotl_registry_core::{kernel::planner::permits::Inhibitor, types::remedy::Remedy};
 
 use super::*;
 
-pub(super) fn brakes() -> Table {
+pub(super) fn inhibitors() -> Table {
     let (fault, until) = (|text| Notice::new("failed", text), Duration::ZERO);
     let samples = notices([
-        Brake::ShutDown,
-        Brake::RuntimeDown {
+        Inhibitor::ShutDown,
+        Inhibitor::RuntimeDown {
             fault: fault("connection refused"),
         },
-        Brake::SignerDown {
+        Inhibitor::SignerDown {
             fault: fault("AUTHORITY_COMMAND timed out"),
         },
-        Brake::NoRuntime,
-        Brake::Contact { have: 1, needed: 2 },
-        Brake::CannotHeal {
+        Inhibitor::NoRuntime,
+        Inhibitor::Contact { have: 1, needed: 2 },
+        Inhibitor::CannotHeal {
             fault: fault("no such image"),
         },
-        Brake::SpawnPause { until },
-        Brake::GracePeriod { until },
-        Brake::SpareMayReturn { until },
-        Brake::Recovering,
-        Brake::FirstBlock,
-        Brake::Maintenance,
+        Inhibitor::SpawnPause { until },
+        Inhibitor::GracePeriod { until },
+        Inhibitor::SpareMayReturn { until },
+        Inhibitor::Recovering,
+        Inhibitor::FirstBlock,
+        Inhibitor::Maintenance,
     ]);
     let about = "`readiness.refused` and `readiness.blocked` in `GET /status`, beside what keeps the registry from doing its job.";
     Table {
@@ -34,7 +34,7 @@ pub(super) fn brakes() -> Table {
         ..table(
             "Why an operation is refused",
             about,
-            Brake::VARIANTS,
+            Inhibitor::VARIANTS,
             samples,
         )
     }

@@ -12,7 +12,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, StartId},
     tokens::TokenKey,
 };
-use axolotl_registry::runtime::{CHANGE_QUEUE, Change, Crash, Exit, Runtime, SpawnSpec};
+use axolotl_registry::runtime::{CHANGE_QUEUE, Crash, Exit, Runtime, RuntimeChange, SpawnSpec};
 use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime, PodTemplate, check};
 use axolotl_registry_runtime::NodeFile;
 use serde_json::json;
@@ -59,7 +59,7 @@ fn spec(number: u64, generation: u64) -> SpawnSpec {
 struct Bench {
     server: ApiServer,
     runtime: KubernetesRuntime,
-    heard: mpsc::Receiver<Change>,
+    heard: mpsc::Receiver<RuntimeChange>,
 }
 
 impl Bench {
@@ -76,21 +76,21 @@ impl Bench {
             runtime,
             heard,
         };
-        bench.hear(|change| *change == Change::Look).await;
+        bench.hear(|change| *change == RuntimeChange::Look).await;
         bench
     }
 
     /// Waits for a report that a pod is blocked, or is not; returns the message.
     async fn blocked(&mut self, is_blocked: bool) -> Option<String> {
-        let change = self.hear(|change| matches!(change, Change::Blocked { fault, .. } if fault.is_some() == is_blocked));
+        let change = self.hear(|change| matches!(change, RuntimeChange::Blocked { fault, .. } if fault.is_some() == is_blocked));
         match change.await {
-            Change::Blocked { fault, .. } => fault.map(|fault| fault.message),
+            RuntimeChange::Blocked { fault, .. } => fault.map(|fault| fault.message),
             other => panic!("{other:?}"),
         }
     }
 
     /// Waits for a change.
-    async fn hear(&mut self, is_it: impl Fn(&Change) -> bool) -> Change {
+    async fn hear(&mut self, is_it: impl Fn(&RuntimeChange) -> bool) -> RuntimeChange {
         let mut others = Vec::new();
         let heard = timeout(DEADLINE, async {
             loop {
@@ -125,12 +125,12 @@ async fn a_node_is_started_again_on_its_volume_and_removed() {
     let mut bench = Bench::new().await;
     let first = bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     bench
-        .hear(|change| matches!(change, Change::Started(found) if found.instance == first))
+        .hear(|change| matches!(change, RuntimeChange::Started(found) if found.instance == first))
         .await;
     bench.server.crash("t-node5-g1");
     let crash = Exit::Crash(Crash::ExitCode { status: 1 });
     bench
-        .hear(|change| matches!(change, Change::Ended { exit, .. } if *exit == crash))
+        .hear(|change| matches!(change, RuntimeChange::Ended { exit, .. } if *exit == crash))
         .await;
     bench.runtime.stop(&first).await.unwrap();
     let second = bench.runtime.spawn(&spec(5, 2)).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() 
     }
     // The runtime lists the pods again, and so knows their addresses.
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == Change::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Look).await;
     let bound = json!({ "spec": { "volumeName": "volume" } });
     for (number, claim, avoids) in [(5, json!({}), true), (6, bound, false)] {
         bench.server.set(|moods| moods.refuses_pod = true);
@@ -299,10 +299,12 @@ async fn the_lease_names_the_ballot_of_its_last_holder() {
 async fn after_a_gap_everything_is_listed_again() {
     let mut bench = Bench::new().await;
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == Change::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Look).await;
     let instance = bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     bench
-        .hear(|change| matches!(change, Change::Started(found) if found.instance == instance))
+        .hear(
+            |change| matches!(change, RuntimeChange::Started(found) if found.instance == instance),
+        )
         .await;
 }
 
@@ -406,7 +408,7 @@ async fn an_unschedulable_pod_is_blocked_unless_it_is_young_or_tied_to_its_volum
         bench.server.change(&format!("t-node{number}-data"), &bound);
     }
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == Change::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Look).await;
     bench.runtime.list().await.unwrap();
     // Pods are reported in the order of their names.
     let first = bench.blocked(true).await.unwrap();

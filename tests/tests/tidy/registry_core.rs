@@ -9,7 +9,11 @@ const ROOT: &str = "registry/core/src/";
 /// A module imports only from those before it. Features take the whole cluster, and the cluster holds their state.
 const LAYERS: [&[&str]; 18] = [
     &["types"],
-    &["kernel::settings", "kernel::claims", "kernel::endorsements"],
+    &[
+        "kernel::settings",
+        "kernel::feature_requests",
+        "kernel::endorsements",
+    ],
     &["kernel::nodes"],
     &["kernel::recovery"],
     &["kernel::membership"],
@@ -18,7 +22,7 @@ const LAYERS: [&[&str]; 18] = [
         "kernel::failover",
         "kernel::progress",
         "kernel::refused_validators",
-        "kernel::witnesses",
+        "kernel::frontier_sources",
     ],
     &["kernel::state"],
     &["kernel::frontier"],
@@ -34,7 +38,7 @@ const LAYERS: [&[&str]; 18] = [
 ];
 /// The ways to a signed record. A feature calls `planner::propose`, which checks both quorums.
 const SIGNING: [&str; 6] = [
-    "Settings",
+    "CoreSettings",
     "AuthoritySigner",
     "Action::Propose",
     "Write::Record",

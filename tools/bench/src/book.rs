@@ -22,7 +22,7 @@ const MAX_REASONS: usize = 16;
 
 /// Where a transaction stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum TxState {
     Planned,
     Sent,
     Refused,
@@ -32,7 +32,7 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    state: State,
+    state: TxState,
     /// When it was due to be sent; `None` before that, and when it was only sent to close a gap.
     due: Option<Instant>,
 }
@@ -100,7 +100,7 @@ impl Book {
     /// Returns the book of `total` transactions from `senders` accounts.
     pub(super) fn new(total: usize, senders: usize) -> Self {
         let entry = Entry {
-            state: State::Planned,
+            state: TxState::Planned,
             due: None,
         };
         Self {
@@ -133,7 +133,7 @@ impl Book {
             }
         };
         self.entries[index] = Entry {
-            state: State::Sent,
+            state: TxState::Sent,
             due: Some(due),
         };
         self.offered += 1;
@@ -151,7 +151,7 @@ impl Book {
                 continue;
             };
             let end = sender + turns.sent * step;
-            let waits = |index: &usize| self.entries[*index].state == State::Accepted;
+            let waits = |index: &usize| self.entries[*index].state == TxState::Accepted;
             if let Some(last) = (*first..end).step_by(step).rfind(waits) {
                 let behind = turns.refused.split_off(&last);
                 gaps.extend(std::mem::replace(&mut turns.refused, behind));
@@ -159,7 +159,7 @@ impl Book {
         }
         for index in &gaps {
             self.entries[*index] = Entry {
-                state: State::Sent,
+                state: TxState::Sent,
                 due: None,
             };
         }
@@ -177,15 +177,15 @@ impl Book {
                     let latency = now.saturating_duration_since(due);
                     self.until_accepted.record(latency);
                 }
-                if state != State::Final {
-                    self.entries[index].state = State::Accepted;
+                if state != TxState::Final {
+                    self.entries[index].state = TxState::Accepted;
                     self.accepted += 1;
                 }
             }
             // Its block came before the answer, which was lost.
-            Some(_) if state == State::Final => {}
+            Some(_) if state == TxState::Final => {}
             Some(error) => {
-                self.entries[index].state = State::Refused;
+                self.entries[index].state = TxState::Refused;
                 let sender = index % self.senders.len();
                 self.senders[sender].refused.insert(index);
                 self.refusals.add(error);
@@ -201,22 +201,22 @@ impl Book {
     pub(super) fn include(&mut self, index: usize, now: Instant) {
         let Entry { state, due } = self.entries[index];
         match state {
-            State::Final => return,
-            State::Accepted => {}
-            State::Refused => {
+            TxState::Final => return,
+            TxState::Accepted => {}
+            TxState::Refused => {
                 let sender = index % self.senders.len();
                 self.senders[sender].refused.remove(&index);
                 self.accepted += 1;
             }
-            State::Planned | State::Sent => self.accepted += 1,
+            TxState::Planned | TxState::Sent => self.accepted += 1,
         }
-        self.entries[index].state = State::Final;
+        self.entries[index].state = TxState::Final;
         self.finalised += 1;
         self.newest_final = Some(index);
         if let Some(due) = due {
             let latency = now.saturating_duration_since(due);
             self.until_final.record(latency);
-            if state != State::Refused {
+            if state != TxState::Refused {
                 self.until_outcome.record(latency);
             }
         }
@@ -224,12 +224,12 @@ impl Book {
 
     /// Whether a transaction is sent and neither refused nor final yet.
     pub(super) fn is_open(&self, index: usize) -> bool {
-        matches!(self.entries[index].state, State::Sent | State::Accepted)
+        matches!(self.entries[index].state, TxState::Sent | TxState::Accepted)
     }
 
     /// Whether a transaction was refused when it was sent last.
     pub(super) fn is_refused(&self, index: usize) -> bool {
-        self.entries[index].state == State::Refused
+        self.entries[index].state == TxState::Refused
     }
 
     /// Whether every request was answered, and everything accepted is final.
@@ -240,14 +240,14 @@ impl Book {
     /// Returns the accepted transactions that are not final.
     pub(super) fn unfinished(&self) -> Vec<usize> {
         let entries = self.entries.iter().enumerate();
-        let accepted = entries.filter(|(_, entry)| entry.state == State::Accepted);
+        let accepted = entries.filter(|(_, entry)| entry.state == TxState::Accepted);
         accepted.map(|(index, _)| index).collect()
     }
 
     /// Returns the final transactions.
     pub(super) fn final_ones(&self) -> Vec<usize> {
         let entries = self.entries.iter().enumerate();
-        let accepted = entries.filter(|(_, entry)| entry.state == State::Final);
+        let accepted = entries.filter(|(_, entry)| entry.state == TxState::Final);
         accepted.map(|(index, _)| index).collect()
     }
 

@@ -35,7 +35,7 @@ const OVERLOADS: [f64; 3] = [1.5, 2.0, 3.0];
 
 /// One run of the search for the highest rate.
 #[derive(Clone, Debug, Serialize)]
-pub struct Step {
+pub struct RateTrial {
     /// Transactions per second.
     pub rate: f64,
     /// Share of them that was final within `--max-p99`.
@@ -60,7 +60,7 @@ pub struct Highest {
     /// The rate over the signature limit.
     pub of_signature_limit: Option<f64>,
     /// All runs, in their order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<RateTrial>,
     /// Goodput at three times the highest rate over the largest goodput of all runs, with `--overload`.
     pub kept_under_overload: Option<f64>,
     /// The report of the last run at the highest rate.
@@ -92,7 +92,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
         if report.interrupted {
             break;
         }
-        let step = Step::new(rate, &report, max_p99_ms);
+        let step = RateTrial::new(rate, &report, max_p99_ms);
         let in_time = step.in_time;
         search.record(match in_time {
             share if share >= IN_TIME => Outcome::Sustained,
@@ -127,7 +127,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
             kept_under_overload = None;
             break;
         }
-        steps.push(Step::new(rate, &report, max_p99_ms));
+        steps.push(RateTrial::new(rate, &report, max_p99_ms));
         let largest = steps.iter().map(|step| step.finalised_per_s);
         let largest = largest.fold(f64::MIN_POSITIVE, f64::max);
         kept_under_overload = Some(report.finalised_per_s / largest);
@@ -146,7 +146,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
     })
 }
 
-impl Step {
+impl RateTrial {
     fn new(rate: f64, report: &Report, max_p99_ms: f64) -> Self {
         let nodes = report.processes.iter().filter(|process| process.is_node());
         Self {
@@ -163,7 +163,7 @@ impl Step {
 impl Highest {
     /// Returns the result as text for people.
     pub fn text(&self) -> String {
-        let row = |step: &Step| {
+        let row = |step: &RateTrial| {
             let latency = |of: fn(&Percentiles) -> f64| {
                 let found = step.final_ms.as_ref().map(of);
                 table::plain(found.map_or("-".to_owned(), |ms| format!("{ms:.1}")))
@@ -209,7 +209,7 @@ impl Highest {
 
     /// Returns goodput and latency over the rate, as charts.
     pub(super) fn charts(&self) -> Vec<Chart> {
-        let mut steps: Vec<&Step> = self.steps.iter().collect();
+        let mut steps: Vec<&RateTrial> = self.steps.iter().collect();
         steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
         let line = |name: &str, of: fn(&Percentiles) -> f64| Line {
             name: name.to_owned(),
@@ -229,7 +229,7 @@ impl Highest {
                 ticks.push((step.rate, format!("{:.0}", step.rate)));
             }
         }
-        let goodput = |name: &str, of: fn(&Step) -> f64| Line {
+        let goodput = |name: &str, of: fn(&RateTrial) -> f64| Line {
             name: name.to_owned(),
             points: steps.iter().map(|step| (step.rate, of(step))).collect(),
         };

@@ -53,7 +53,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 pub use self::{
-    highest::{Highest, Step, find_max},
+    highest::{Highest, RateTrial, find_max},
     latency::Percentiles,
     limit::SignatureLimit,
     processes::{FindGateway, ProcessUse},

@@ -56,7 +56,7 @@ impl Fetched {
     }
 }
 
-/// A registry or its replicas, and the caller's credentials. Every error says what to do; a [`Refusal`] is the registry's own.
+/// A registry or its replicas, and the caller's credentials. Every error says what to do; a [`RegistryRefusal`] is the registry's own.
 #[derive(Clone, Debug)]
 pub struct RegistryClient {
     http: Client,
@@ -180,7 +180,7 @@ impl RegistryClient {
                 .await;
             probed
                 .map(drop)
-                .or_else(|error| error.downcast::<Refusal>().map(drop))?;
+                .or_else(|error| error.downcast::<RegistryRefusal>().map(drop))?;
         }
         let response = self.send(method, path, body, Retry::Never).await?;
         self.whole(response)
@@ -249,7 +249,7 @@ impl RegistryClient {
         let (reason, detail) = problem
             .map(|problem| (problem.code, problem.detail))
             .unzip();
-        Err(Refusal {
+        Err(RegistryRefusal {
             url: url.to_owned(),
             code,
             reason,
@@ -305,7 +305,7 @@ pub fn url_of(node: &NodeStatus) -> &str {
 
 /// The registry answered with an error.
 #[derive(Debug, thiserror::Error)]
-pub struct Refusal {
+pub struct RegistryRefusal {
     /// The URL of the replica that answered.
     pub url: String,
     /// The status.
@@ -318,7 +318,7 @@ pub struct Refusal {
     pub is_of_command: bool,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RegistryRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             url, code, detail, ..

@@ -66,7 +66,7 @@ struct Footing {
 
 /// What the threads share.
 #[derive(Clone, Default)]
-struct State {
+struct ArchiverState {
     footing: Option<Footing>,
     /// The last archive that was not ahead of the site.
     source: Option<Arc<Session>>,
@@ -98,7 +98,7 @@ struct State {
 
 struct Archiver {
     job: Arc<Job>,
-    state: watch::Sender<State>,
+    state: watch::Sender<ArchiverState>,
 }
 
 /// Archives for ever.
@@ -469,7 +469,7 @@ impl Archiver {
     async fn keep_packing(&self) -> anyhow::Result<()> {
         let (mut listed, mut failing_since) = (None, None::<Instant>);
         loop {
-            let State {
+            let ArchiverState {
                 footing,
                 stored,
                 scrubs,
@@ -566,7 +566,7 @@ impl Archiver {
         let (mut restorer, mut shown) = (Restorer::default(), None);
         loop {
             sleep(2 * SEGMENT_INTERVAL).await;
-            let State { source, line, .. } = self.state.borrow().clone();
+            let ArchiverState { source, line, .. } = self.state.borrow().clone();
             let Some(session) = source else {
                 continue;
             };
@@ -620,7 +620,7 @@ impl Archiver {
         let (mut segments, mut next_repair) = (0, Instant::now());
         loop {
             sleep(backoff.min(interval)).await;
-            let State {
+            let ArchiverState {
                 footing:
                     Some(Footing {
                         session,
@@ -691,9 +691,9 @@ impl Archiver {
         let (mut registry, mut saved, mut own_failure) = (None, None, None);
         let (mut shown, mut is_announced) = (None::<String>, false);
         loop {
-            let mut state = State::default();
+            let mut state = ArchiverState::default();
             self.state.send_modify(|shared| {
-                state = State {
+                state = ArchiverState {
                     archived: shared.archived.take(),
                     ..shared.clone()
                 }

@@ -8,7 +8,7 @@ use axolotl_common::BlockRanges;
 use tokio::time::Instant;
 
 use super::session::Session;
-use crate::history::{Reader, archive::ArchivedBlocks};
+use crate::history::{HistoryReader, archive::ArchivedBlocks};
 
 /// Blocks that the archive could not supply are tried again after this long, and then at doubling
 /// intervals.
@@ -42,7 +42,7 @@ impl Restorer {
         line: &Timelines,
         spare_dir: Option<&Path>,
     ) -> anyhow::Result<()> {
-        let reader = Reader::new(&session.registry, None);
+        let reader = HistoryReader::new(&session.registry, None);
         let missing = reader.ask().await?.missing;
         if missing.is_empty() {
             self.last = None;

@@ -8,7 +8,7 @@ use axolotl_chain::{BlockResults, Frame, Timelines};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
 
 use super::{session::Session, source};
-use crate::history::Reader;
+use crate::history::HistoryReader;
 
 /// Most blocks of one step. Above the newest base, so many are awaited, to keep packs large.
 const STEP_BLOCKS: u64 = 65_536;
@@ -80,7 +80,12 @@ pub(super) async fn step(
     let mut settled = catalog.packed(line);
     if next_step(&settled, heights).is_some() {
         // A block whose receipts no node has must not hold up the others.
-        settled = settled.with(&Reader::new(&session.registry, None).ask().await?.missing);
+        settled = settled.with(
+            &HistoryReader::new(&session.registry, None)
+                .ask()
+                .await?
+                .missing,
+        );
     }
     let Some(wanted) = next_step(&settled, heights) else {
         return Ok(false);

@@ -12,7 +12,7 @@ use axolotl_archive::{ArchiveError, SpaceError};
 use axolotl_client::{
     http::cause,
     output,
-    registry::{Refusal, RegistryClient},
+    registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::{
     Height, NodeId, Origin, error_chain,
@@ -239,7 +239,7 @@ pub(super) async fn own_backup(
     const PATH: &str = "/backup/registry";
     let refusal = match registry.post(PATH, &RegistryBackupRequest::default()).await {
         Ok(response) => return Ok(response),
-        Err(error) => error.downcast::<Refusal>()?,
+        Err(error) => error.downcast::<RegistryRefusal>()?,
     };
     match (refusal.reason.as_deref(), password) {
         (Some("no_such_path"), _) => {

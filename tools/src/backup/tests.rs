@@ -28,7 +28,7 @@ use super::{
     *,
 };
 use crate::snapshot::tests::{
-    HIGH_ORIGIN, Place,
+    HIGH_ORIGIN, Workdir,
     support::{authority, recovery::grow_by},
 };
 
@@ -44,7 +44,7 @@ fn whole(body: Vec<u8>) -> Reply {
 
 /// A chain of five blocks, a registry in front of it, and a directory for backups.
 struct Site {
-    place: Place,
+    place: Workdir,
     registry: RegistryClient,
     /// By path; any other gets an empty body. A problem document is sent with its status.
     replies: Arc<Mutex<BTreeMap<String, Reply>>>,
@@ -60,7 +60,7 @@ impl Site {
     }
 
     async fn above(origin: Origin) -> Self {
-        let place = Place::above(origin, 5);
+        let place = Workdir::above(origin, 5);
         place.export("exported").unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -9,7 +9,7 @@ use axolotl_common::{
 use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
 
-use super::observe::{DiskFacts, Facts, Listener, PortFacts, RegistryFacts, Unseen};
+use super::observe::{DiskFacts, Listener, Observations, PortFacts, RegistryFacts, Unseen};
 use crate::status::too_few;
 
 /// With less free disk than this a node stops soon.
@@ -24,7 +24,7 @@ const CLOCK_WARN_MS: i64 = 2_000;
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum CheckResult {
     /// The check found no fault.
     Ok,
     /// The check found something unusual; the exit code stays 0.
@@ -39,7 +39,7 @@ pub struct Finding {
     /// Name of the check.
     pub check: &'static str,
     /// Result of the check.
-    pub verdict: Verdict,
+    pub verdict: CheckResult,
     /// Observation behind the result.
     pub found: String,
     /// Suggested action.
@@ -47,20 +47,20 @@ pub struct Finding {
 }
 
 fn ok(check: &'static str, found: impl Into<String>) -> Finding {
-    finding(check, Verdict::Ok, found, None)
+    finding(check, CheckResult::Ok, found, None)
 }
 
 fn warn(check: &'static str, found: impl Into<String>, advice: &str) -> Finding {
-    finding(check, Verdict::Warn, found, Some(advice))
+    finding(check, CheckResult::Warn, found, Some(advice))
 }
 
 fn fail(check: &'static str, found: impl Into<String>, advice: &str) -> Finding {
-    finding(check, Verdict::Fail, found, Some(advice))
+    finding(check, CheckResult::Fail, found, Some(advice))
 }
 
 fn finding(
     check: &'static str,
-    verdict: Verdict,
+    verdict: CheckResult,
     found: impl Into<String>,
     advice: Option<&str>,
 ) -> Finding {
@@ -73,7 +73,7 @@ fn finding(
 }
 
 /// Returns one finding for each check, always in this order.
-pub fn judge(facts: &Facts) -> Vec<Finding> {
+pub fn judge(facts: &Observations) -> Vec<Finding> {
     let registry = facts.registry.as_ref();
     let own = facts.node.as_ref().map(|(own, _)| own);
     let damaged = own.map_or(0, |own| own.damaged_blocks);
@@ -96,7 +96,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
 /// Returns the findings for a home whose chain is stopped. Only its disk can be checked, and may be the cause.
 pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding; 2] {
     [
-        finding("registry", Verdict::Fail, format!("{error:#}"), None),
+        finding("registry", CheckResult::Fail, format!("{error:#}"), None),
         judge_disk(disk, 0),
     ]
 }
@@ -318,7 +318,7 @@ fn judge_clock(registry: &RegistryFacts) -> Finding {
     }
 }
 
-fn judge_peers(facts: &Facts) -> Finding {
+fn judge_peers(facts: &Observations) -> Finding {
     let (own, members) = match &facts.node {
         Some(answer) => answer,
         None => return unknown("peers", facts),
@@ -349,7 +349,7 @@ fn judge_peers(facts: &Facts) -> Finding {
 }
 
 /// Judges whether the node votes, where it should; nodes that must not vote, here or elsewhere, are reported.
-fn judge_vote(facts: &Facts) -> Finding {
+fn judge_vote(facts: &Observations) -> Finding {
     let status = facts.registry.as_ref().map(|registry| &registry.status);
     let own = facts.node.as_ref().map(|(own, _)| own);
     // A gateway may have asked any node, on any machine.
@@ -428,7 +428,7 @@ fn judge_vote(facts: &Facts) -> Finding {
 }
 
 /// Reports a check that needs a node's status, which is missing.
-fn unknown(check: &'static str, facts: &Facts) -> Finding {
+fn unknown(check: &'static str, facts: &Observations) -> Finding {
     let (found, advice) = match facts.ports.rpc.1 {
         Listener::Gateway { is_ready: true } => (
             "unknown: the gateway is ready, but returned no node's status",
@@ -439,7 +439,7 @@ fn unknown(check: &'static str, facts: &Facts) -> Finding {
     warn(check, found, advice)
 }
 
-fn judge_genesis(facts: &Facts) -> Finding {
+fn judge_genesis(facts: &Observations) -> Finding {
     let other = "This data directory belongs to another chain: use another one";
     let mut named = Vec::new();
     match &facts.node {
@@ -495,7 +495,7 @@ fn judge_genesis(facts: &Facts) -> Finding {
     ok("genesis", format!("{hash} ({})", who.join(", ")))
 }
 
-fn judge_version(facts: &Facts) -> Finding {
+fn judge_version(facts: &Observations) -> Finding {
     let mine = env!("CARGO_PKG_VERSION");
     let mut versions = BTreeSet::new();
     let mut seen = Vec::new();

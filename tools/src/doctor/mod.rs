@@ -24,7 +24,7 @@ use crate::{
     locate::{ChainArgs, Purpose, Target},
 };
 
-pub use self::judge::{Finding, Verdict};
+pub use self::judge::{CheckResult, Finding};
 
 /// Arguments of `axolotl doctor`. Inside a node's container they come from its environment.
 #[derive(Args, Clone, Debug)]
@@ -145,7 +145,7 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
 fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
     let failed = findings
         .iter()
-        .any(|finding| finding.verdict == Verdict::Fail);
+        .any(|finding| finding.verdict == CheckResult::Fail);
     if args.output.json {
         // `well` is a deprecated alias.
         output::print_json(&json!({ "healthy": !failed, "well": !failed, "checks": findings }))?;
@@ -163,9 +163,9 @@ fn render(findings: &[Finding], colours: bool) -> String {
     let mut text = String::new();
     for finding in findings {
         let (word, colour) = match finding.verdict {
-            Verdict::Ok => ("ok  ", Colour::Green),
-            Verdict::Warn => ("warn", Colour::Yellow),
-            Verdict::Fail => ("fail", Colour::Red),
+            CheckResult::Ok => ("ok  ", Colour::Green),
+            CheckResult::Warn => ("warn", Colour::Yellow),
+            CheckResult::Fail => ("fail", Colour::Red),
         };
         let advice = finding
             .advice

@@ -31,7 +31,7 @@ use crate::nodes::{self, Membership};
 
 /// All facts that are judged.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct Observations {
     /// The registry's answer; `None` when the node runs without one.
     pub registry: Option<RegistryFacts>,
     /// The node's ports.
@@ -57,7 +57,7 @@ impl Unseen {
     }
 
     pub(super) fn is_unauthorized(&self) -> bool {
-        let refusal = self.0.downcast_ref::<registry::Refusal>();
+        let refusal = self.0.downcast_ref::<registry::RegistryRefusal>();
         refusal.is_some_and(|refusal| refusal.code == reqwest::StatusCode::UNAUTHORIZED)
     }
 }
@@ -141,7 +141,7 @@ pub async fn observe(
     args: &DoctorArgs,
     asked: Option<&registry::RegistryClient>,
     home: Option<&Path>,
-) -> anyhow::Result<Facts> {
+) -> anyhow::Result<Observations> {
     let host = asked_at(args.bind_addr);
     let at = |port: u16| SocketAddr::new(host, port);
     let token = args.rpc_token.read()?;
@@ -158,7 +158,7 @@ pub async fn observe(
         Ok(Ok(_)) => Listener::Node,
         Ok(Err(_)) | Err(_) => Listener::Nobody,
     };
-    Ok(Facts {
+    Ok(Observations {
         registry,
         ports: PortFacts {
             http: (args.http_port, http?),

@@ -7,7 +7,7 @@ use std::{path::Path, process::ExitCode, time::Duration};
 
 use axolotl_client::{
     options, output,
-    registry::{Refusal, RegistryClient},
+    registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::{
     Zone,
@@ -70,7 +70,7 @@ pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Resu
         Ok(decided) => decided,
         Err(error) => {
             if view.output.json {
-                let refusal = error.downcast_ref::<Refusal>().and_then(|refusal| {
+                let refusal = error.downcast_ref::<RegistryRefusal>().and_then(|refusal| {
                     Some(Notice::new(refusal.reason.as_deref()?, &refusal.detail))
                 });
                 print_result(Stage::Failed, &format!("{error:#}"), refusal.as_slice())?;
@@ -157,7 +157,7 @@ impl MaintenanceCommand {
     }
 }
 
-fn is_final(refusal: &Refusal) -> bool {
+fn is_final(refusal: &RegistryRefusal) -> bool {
     !refusal.code.is_server_error() && refusal.reason.as_deref() != Some(AWAITING_HEARTBEATS)
 }
 

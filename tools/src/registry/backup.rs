@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_client::registry::{Refusal, RegistryClient};
+use axolotl_client::registry::{RegistryClient, RegistryRefusal};
 use axolotl_common::{KeyPair, PublicKey, registry_api::MembershipResponse, registry_backup};
 use axolotl_registry::{
     authority::{load_or_make_key, replace, write_if_absent, write_key},
@@ -217,7 +217,7 @@ async fn refuse_living(at: &HealthArgs, authority: &PublicKey) -> anyhow::Result
         Ok(answer) => answer,
         Err(error)
             if error
-                .downcast_ref::<Refusal>()
+                .downcast_ref::<RegistryRefusal>()
                 .is_some_and(|refusal| refusal.code == StatusCode::UNAUTHORIZED) =>
         {
             bail!(

@@ -100,12 +100,12 @@ pub(super) fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<(
 }
 
 /// Where the two claims are mounted.
-pub(super) struct Claims {
+pub(super) struct MountedClaims {
     node: PathBuf,
     registry: PathBuf,
 }
 
-impl Claims {
+impl MountedClaims {
     pub(super) fn under(mounts: &Path) -> Self {
         Self {
             node: mounts.join("node1"),

@@ -37,7 +37,7 @@ use super::{
 use crate::{
     backup::single::CLEAR,
     history::{
-        Reader, size_of_block,
+        HistoryReader, size_of_block,
         snapshot::{SnapshotBlocks, file_stream},
     },
     up::Startup,
@@ -328,7 +328,7 @@ impl Pending {
     }
 
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
-        let (reader, promised) = (Reader::new(registry, None), self.deferred.blocks);
+        let (reader, promised) = (HistoryReader::new(registry, None), self.deferred.blocks);
         let missing = reader.ask().await?.missing;
         let wanted = missing.within(&self.sources.holds());
         let left = match wanted.is_empty() {

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, bail, ensure};
-use axolotl_client::registry::Refusal;
+use axolotl_client::registry::RegistryRefusal;
 use axolotl_common::{
     Approval, Height,
     registry_api::{RecoverRequest, RecoveryPhase, StatusResponse},
@@ -230,7 +230,7 @@ impl Decision {
                 }
                 Err(error) => {
                     let reason = error
-                        .downcast_ref::<Refusal>()
+                        .downcast_ref::<RegistryRefusal>()
                         .and_then(|refusal| refusal.reason.clone());
                     if reason
                         .as_deref()

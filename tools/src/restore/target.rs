@@ -12,7 +12,7 @@ use axolotl_files::At;
 use axolotl_settings::Sources;
 use tempfile::TempDir;
 
-use super::{RestoreArgs, claims::Claims, site::Site};
+use super::{RestoreArgs, claims::MountedClaims, site::Site};
 use crate::{
     local::{
         Environment,
@@ -32,7 +32,7 @@ pub(super) enum Target {
     /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
     EmptyHome(Box<Startup>),
     /// `restore --claims`. The caller's settings must protect the chain as the saved ones did.
-    Claims(Claims),
+    Claims(MountedClaims),
     /// `restore --unpack`: a new directory, which gets files and no validators.
     Files(PathBuf),
 }

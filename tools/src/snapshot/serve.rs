@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 
 use crate::{
     history::{
-        self, Reader,
+        self, HistoryReader,
         snapshot::{SnapshotBlocks, file_stream},
     },
     locate::{ChainArgs, Purpose},
@@ -68,7 +68,7 @@ impl ServeArgs {
 pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()> {
     let (path, registry) = (&args.path, args.registry(sources)?);
     path.metadata().at("open", path)?;
-    let reader = Reader::new(&registry, args.managed.clone());
+    let reader = HistoryReader::new(&registry, args.managed.clone());
     let work = reader.ask().await?;
     let (mut served, mut missing) = (BlockRanges::default(), work.missing.clone());
     if !missing.is_empty() {

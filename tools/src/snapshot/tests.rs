@@ -25,9 +25,9 @@ const HOLDERS: [u8; 3] = [101, 102, 103];
 pub(crate) const HIGH_ORIGIN: Origin = Origin::at(Height(10_u64.pow(12) - 3));
 
 /// A directory with a genesis document, and a stopped node of its chain.
-pub(crate) struct Place(tempfile::TempDir);
+pub(crate) struct Workdir(tempfile::TempDir);
 
-impl Place {
+impl Workdir {
     /// Makes the node, with so many blocks.
     pub(crate) fn new(blocks: u64) -> Self {
         Self::above(Origin::ZERO, blocks)
@@ -111,7 +111,7 @@ impl Place {
 
 #[test]
 fn a_chain_moves_to_a_new_node() {
-    let place = Place::new(5);
+    let place = Workdir::new(5);
     place.export("file").unwrap();
     assert!(!place.path("file.tmp").exists());
     place.verify("file").unwrap();
@@ -139,7 +139,7 @@ fn a_chain_moves_to_a_new_node() {
 
 #[test]
 fn a_dump_replaces_nothing_and_leaves_nothing_half_done() {
-    let place = Place::new(3);
+    let place = Workdir::new(3);
     let dump_with = |genesis: Option<&str>| {
         dump::run(&DumpArgs {
             file: place.path("state"),
@@ -168,7 +168,7 @@ fn a_dump_replaces_nothing_and_leaves_nothing_half_done() {
 
 #[test]
 fn a_link_in_place_of_the_unfinished_file_is_not_followed() {
-    let place = Place::new(1);
+    let place = Workdir::new(1);
     fs::write(place.path("other"), "of somebody else").unwrap();
     std::os::unix::fs::symlink(place.path("other"), place.path("file.tmp")).unwrap();
     place.export("file").unwrap();
@@ -179,7 +179,7 @@ fn a_link_in_place_of_the_unfinished_file_is_not_followed() {
 
 #[test]
 fn nothing_half_done_is_left() {
-    let place = Place::new(3);
+    let place = Workdir::new(3);
     place.export("file").unwrap();
     let whole = fs::read(place.path("file")).unwrap();
     // The last record is missing: everything was taken over already.
@@ -196,7 +196,7 @@ fn nothing_half_done_is_left() {
     assert!(!place.path("new").exists());
     assert_eq!(fs::read_dir(place.path("mounted")).unwrap().count(), 0);
 
-    let empty = Place::new(0);
+    let empty = Workdir::new(0);
     let error = empty.export("file").unwrap_err();
     let why = error.downcast_ref::<SnapshotFileError>();
     assert!(
@@ -208,7 +208,7 @@ fn nothing_half_done_is_left() {
 
 #[test]
 fn the_chain_of_a_running_node_is_not_exported() {
-    let place = Place::new(1);
+    let place = Workdir::new(1);
     let running = DataDir::open(&place.path("node")).unwrap();
     let error = place.export("file").unwrap_err();
     let why = error.downcast_ref::<stopped::NodeIsRunning>().unwrap();
@@ -219,7 +219,7 @@ fn the_chain_of_a_running_node_is_not_exported() {
 
 #[test]
 fn a_lost_chain_is_continued_by_a_new_validator() {
-    let place = Place::new(5);
+    let place = Workdir::new(5);
     place.export("file").unwrap();
     place.import("file", "new").unwrap();
     let new = place.identity("new");
@@ -311,7 +311,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
 #[test]
 fn a_snapshot_holds_every_block_above_the_origin() {
     for origin in [Origin::ZERO, HIGH_ORIGIN] {
-        let place = Place::above(origin, 5);
+        let place = Workdir::above(origin, 5);
         let genesis = outline::GenesisOutline::read(&place.path("genesis.json"));
         assert_eq!(genesis.unwrap().origin, origin);
         place.export("file").unwrap();

@@ -8,7 +8,7 @@ use std::{
 
 use axolotl_client::{
     http::{ask_here, cause, client_of},
-    registry::{Refusal, RegistryClient},
+    registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::Notice;
 use axolotl_service::{basic_auth::redacted, http_client::Trust};
@@ -72,7 +72,7 @@ impl GatewayStatus {
     ) -> anyhow::Result<Option<Self>> {
         let settings = match registry.fetch("/dashboard/settings.json").await {
             // Earlier releases lack the route.
-            Err(error) if error.is::<Refusal>() => return Ok(None),
+            Err(error) if error.is::<RegistryRefusal>() => return Ok(None),
             fetched => fetched?.json::<Settings>(),
         };
         match (

@@ -60,7 +60,7 @@ pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         .any(|member| member.role == Role::Node)
     {
         end(home, &[Role::Node]).await;
-        // A node that ends in order leaves a mark, and a registry would leave it alone for ever. Nobody wished that.
+        // A node that ends in order leaves a mark, and a registry would leave it alone for ever. Nobody has asked for that.
         for node in fs::read_dir(home.join("nodes"))
             .into_iter()
             .flatten()

@@ -126,7 +126,7 @@ impl Connections {
     }
 
     /// Returns a place for a new connection from `address`; `None` when no other one gives way to it.
-    pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
+    pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
         let mut open = self.open.lock();
         let anonymous = |of: &dyn Fn(&Slot) -> bool, open: &Open| {
             let slots = open.slots.values();
@@ -156,7 +156,7 @@ impl Connections {
         });
         open.slots.insert(number, Arc::clone(&slot));
         let table = Arc::clone(self);
-        Some(Place {
+        Some(ConnectionPermit {
             number,
             connection: Connection { table, slot },
         })
@@ -241,12 +241,12 @@ impl Connections {
 
 /// A connection's place in the table, given back on drop.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ConnectionPermit {
     number: u64,
     connection: Connection,
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Returns the connection that has this place.
     pub(super) fn connection(&self) -> &Connection {
         &self.connection
@@ -258,7 +258,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.connection.table.open.lock().slots.remove(&self.number);
     }

@@ -36,7 +36,7 @@ use tungstenite::{
 };
 
 pub use ending::{End, Stop, is_there};
-pub use places::{SocketPlace, SocketPlaces};
+pub use places::{SocketPermit, SocketPlaces};
 pub use tungstenite::protocol::frame::coding::CloseCode;
 
 use super::{Arriving, Body, BodyBudget, BodyError, Connection};

@@ -1,6 +1,6 @@
 //! Faults while nodes prune to a size budget. See `world/budgets.rs` for the invariants.
 
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 
 use super::{
     faults::Fault,
@@ -36,7 +36,7 @@ pub(crate) fn random_budgets(seed: u64) -> Setup {
 fn to_a_full_copy(seed: u64, fault: FleetFault) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 0,
         spares: 0,

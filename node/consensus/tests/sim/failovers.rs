@@ -1,6 +1,6 @@
 //! Faults of a registry with replicas on etcd: failovers, pauses, an etcd without a quorum, and raw restores.
 
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -187,7 +187,7 @@ pub(crate) fn restored(seed: u64, witnesses: Witnesses) -> Setup {
 fn four(seed: u64, events: Vec<(Micros, Fault)>, until: u64) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 0,
         spares: 0,

@@ -1,7 +1,7 @@
 //! Faults around a registry that runs the nodes itself, drawn from a seed.
 
 use axolotl_common::FaultModel;
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -27,8 +27,8 @@ pub(crate) fn random_fleet(seed: u64) -> Setup {
     let n = *[1, 2, 3, 4, 4, 4, 4, 5, 6, 7].choose(&mut rng).unwrap();
     let max_nodes = *[n, n + 1, 10].choose(&mut rng).unwrap();
     let origin = match rng.random_bool(0.5) {
-        true => Origin::Given,
-        false => Origin::Registry,
+        true => InstanceOrigin::Given,
+        false => InstanceOrigin::Registry,
     };
     let mut events = Vec::new();
     if rng.random_bool(0.4) {
@@ -120,7 +120,7 @@ fn given(
 ) -> Setup {
     let fleet = Fleet {
         max_nodes,
-        origin: Origin::Given,
+        origin: InstanceOrigin::Given,
         is_watched: false,
         zones: 0,
         spares: 0,
@@ -244,7 +244,7 @@ pub(crate) fn clustered(seed: u64) -> Setup {
         loss.traps = vec![unplugged];
     }
     if let Some(fleet) = &mut setup.fleet {
-        fleet.origin = Origin::Registry;
+        fleet.origin = InstanceOrigin::Registry;
     }
     setup
 }
@@ -253,7 +253,7 @@ pub(crate) fn clustered(seed: u64) -> Setup {
 fn lost_zone(seed: u64, n: usize, zones: usize, lost: usize, back: Micros) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones,
         spares: 0,
@@ -282,7 +282,7 @@ pub(crate) fn larger_zone_of_three(seed: u64) -> Setup {
 pub(crate) fn maintained_zone(seed: u64) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: if seed % 3 == 2 { 2 } else { 3 },
         spares: usize::from(seed % 3 == 1),
@@ -309,7 +309,7 @@ pub(crate) fn maintained_zone(seed: u64) -> Setup {
 pub(crate) fn quorum_lost_during_maintenance(seed: u64) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 3,
         spares: 0,
@@ -403,7 +403,7 @@ pub(crate) fn random_spares(seed: u64) -> Setup {
 pub(crate) fn stopped_beside_spares(seed: u64, spares: usize) -> Setup {
     let fleet = Fleet {
         max_nodes: 4,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 4,
         spares,

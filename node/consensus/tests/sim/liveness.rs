@@ -1,6 +1,6 @@
 //! Runs whose faults are never lifted. The chain must heal, or report its halt with advice that ends it.
 
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -40,7 +40,7 @@ pub(crate) fn lasting_faults(seed: u64) -> Setup {
     let n = *[1, 4, 4, 4, 4, 5, 7].choose(&mut rng).unwrap();
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 0,
         spares: rng.random_range(0..2),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -24,8 +24,8 @@ fn watched(seed: u64, n: usize, events: Vec<(Micros, Fault)>, until: Micros) -> 
     let fleet = Fleet {
         max_nodes: MAX_NODES,
         origin: match seed.is_multiple_of(2) {
-            true => Origin::Given,
-            false => Origin::Registry,
+            true => InstanceOrigin::Given,
+            false => InstanceOrigin::Registry,
         },
         is_watched: true,
         zones: 0,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{Epoch, Zone, recovery::Ballot};
-use axolotl_registry_core::instance::{Crash, Exit, Origin};
+use axolotl_registry_core::instance::{Crash, Exit, InstanceOrigin};
 
 use super::{net::Micros, outages::Outage};
 
@@ -13,7 +13,7 @@ pub(crate) struct Fleet {
     /// Most nodes (`MAX_NODES`).
     pub(crate) max_nodes: usize,
     /// Origin of the nodes of the genesis.
-    pub(crate) origin: Origin,
+    pub(crate) origin: InstanceOrigin,
     /// Whether each replaced validator must have a reason: see `World::check_replaced`.
     pub(crate) is_watched: bool,
     /// Zones in which the runtime can start nodes; 0: it knows none.
@@ -76,7 +76,7 @@ pub(crate) const BROKEN: &str = "broken";
 /// An instance of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Hosted {
-    pub(crate) origin: Origin,
+    pub(crate) origin: InstanceOrigin,
     pub(crate) generation: u64,
     /// How the instance ended, if it does not run.
     pub(crate) exit: Exit,
@@ -87,7 +87,7 @@ pub(crate) struct Hosted {
 }
 
 impl Hosted {
-    pub(crate) fn new(origin: Origin, generation: u64) -> Self {
+    pub(crate) fn new(origin: InstanceOrigin, generation: u64) -> Self {
         Self {
             origin,
             generation,

@@ -3,7 +3,7 @@
 //! The liveness invariant of these runs: once the faults stop, the chain goes on and the fleet becomes whole, with no help but
 //! one start of the registry, and a take-over after a restore.
 
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -50,7 +50,7 @@ impl From<Outage> for FleetFault {
 fn unattended(seed: u64, n: usize, faults: &[(u64, FleetFault)]) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: false,
         zones: 0,
         spares: 0,

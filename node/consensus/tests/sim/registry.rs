@@ -13,7 +13,7 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 use axolotl_registry_core::{
-    ControlStream, Core, Rules, Sent, Settings, Timings,
+    ControlStream, Core, CoreSettings, Rules, Sent, Timings,
     features::scaling::types::{LoadTarget, ObserverRules},
     plan::Action,
     stored::{Stored, StoredGenesis},
@@ -69,8 +69,8 @@ impl Store {
 }
 
 /// Returns the settings of a registry of `n` validators.
-pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Settings {
-    Settings {
+pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> CoreSettings {
+    CoreSettings {
         rules: Rules {
             max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
             spare_nodes: fleet.map_or(0, |fleet| fleet.spares),

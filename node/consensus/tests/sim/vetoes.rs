@@ -4,7 +4,7 @@
 //! disturbed for less than the full veto.
 
 use axolotl_common::genesis::{DEFAULT_EXIT_VETO_MS, MAX_IDLE_INTERVAL_MS, Timing};
-use axolotl_registry_core::instance::Origin;
+use axolotl_registry_core::instance::InstanceOrigin;
 
 use super::{
     faults::{Fault, Plan},
@@ -76,7 +76,7 @@ fn robbed(seed: u64, mut events: Events, from: Micros, lasts: Micros) -> Setup {
 fn managed(seed: u64, events: Events, heal_at: Micros) -> Setup {
     let fleet = Fleet {
         max_nodes: 10,
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         is_watched: true,
         zones: 0,
         spares: 0,

@@ -74,7 +74,7 @@ pub enum EngineError {
         /// Its hash.
         block: Hash,
         /// Why not.
-        why: Box<Refusal>,
+        why: Box<ExecutionRefusal>,
     },
     /// An execution without a time limit was interrupted.
     #[error("an execution without a limit was interrupted")]
@@ -130,7 +130,7 @@ pub enum ChainConflict {
 
 /// Why a block was not executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ExecutionRefusal {
     /// The bytes are not a block.
     #[error(transparent)]
     Undecodable(#[from] BlockError),
@@ -148,7 +148,7 @@ pub enum Refusal {
     NotYet,
 }
 
-impl From<ExecutionError> for Refusal {
+impl From<ExecutionError> for ExecutionRefusal {
     fn from(error: ExecutionError) -> Self {
         match error {
             ExecutionError::Interrupted => Self::NotYet,

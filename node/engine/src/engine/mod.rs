@@ -68,7 +68,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::commits::CommitMeter;
 pub use self::disk::{PreviousRun, repair_from_log};
-pub use self::error::{ChainConflict, EngineError, Refusal};
+pub use self::error::{ChainConflict, EngineError, ExecutionRefusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
 pub use self::status_book::{Arrival, Arrivals, StatusBook, StatusFacts};

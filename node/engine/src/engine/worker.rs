@@ -42,7 +42,9 @@ use self::{
     limits::{BuildLimit, Timed},
     root_cost::RootCost,
 };
-use super::{ChainConflict, EngineError, EngineMetrics, Refusal, heavy::HeavyBlock, previews};
+use super::{
+    ChainConflict, EngineError, EngineMetrics, ExecutionRefusal, heavy::HeavyBlock, previews,
+};
 use crate::sync::ApplyError;
 
 /// Jobs that may wait for the thread. The engine waits for room beyond that: it has at most a
@@ -531,9 +533,9 @@ impl Worker {
                     }
                     verdict
                 }
-                Err(Refusal::State(error)) => return Err(error.into()),
-                Err(Refusal::UnknownFork(why)) => return Err(why.into()),
-                Err(Refusal::NotYet) => Verdict::NotYet,
+                Err(ExecutionRefusal::State(error)) => return Err(error.into()),
+                Err(ExecutionRefusal::UnknownFork(why)) => return Err(why.into()),
+                Err(ExecutionRefusal::NotYet) => Verdict::NotYet,
                 Err(reason) => {
                     tracing::warn!(%height, %block, %reason, "a proposed block is invalid");
                     Verdict::Invalid
@@ -592,7 +594,7 @@ impl Worker {
 
     /// Executes a proposed block on top of the tip. The time stamp of one without a quorum must not be
     /// ahead of this node's clock.
-    fn execute(&self, bytes: &[u8], limit: &CheckLimit) -> Result<ExecutedBlock, Refusal> {
+    fn execute(&self, bytes: &[u8], limit: &CheckLimit) -> Result<ExecutedBlock, ExecutionRefusal> {
         let latest = self.latest_timestamp();
         let header = peek_header(bytes)?;
         if limit.is_limited() && header.timestamp > latest {
@@ -603,13 +605,17 @@ impl Worker {
                 latest,
                 "a proposed block is more than {CLOCK_AHEAD_MAX_S} s ahead of this node's clock; not voting for it now: check the clocks"
             );
-            return Err(Refusal::NotYet);
+            return Err(ExecutionRefusal::NotYet);
         }
         self.execute_with(bytes, limit)
     }
 
     /// Executes a block on top of the tip.
-    fn execute_with(&self, bytes: &[u8], limit: &dyn TimeLimit) -> Result<ExecutedBlock, Refusal> {
+    fn execute_with(
+        &self,
+        bytes: &[u8],
+        limit: &dyn TimeLimit,
+    ) -> Result<ExecutedBlock, ExecutionRefusal> {
         Ok(self.execution(bytes, limit)??)
     }
 
@@ -630,7 +636,7 @@ impl Worker {
         &mut self,
         block: &B256,
         bytes: &[u8],
-    ) -> Result<(ExecutedBlock, Option<BlockTimes>), Refusal> {
+    ) -> Result<(ExecutedBlock, Option<BlockTimes>), ExecutionRefusal> {
         match self.kept(block) {
             Some(Kept { executed, times }) => Ok((executed, Some(times))),
             None => Ok((self.execute_with(bytes, &Unlimited)?, None)),
@@ -667,8 +673,8 @@ impl Worker {
                     executed: executed.hash,
                 });
             }
-            Err(Refusal::NotYet) => return Err(EngineError::Interrupted),
-            Err(Refusal::UnknownFork(why)) => return Err(why.into()),
+            Err(ExecutionRefusal::NotYet) => return Err(EngineError::Interrupted),
+            Err(ExecutionRefusal::UnknownFork(why)) => return Err(why.into()),
             Err(why) => {
                 return Err(EngineError::Decided {
                     block: certificate.block,

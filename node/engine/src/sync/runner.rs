@@ -1,4 +1,4 @@
-//! The task that performs the actions of [`State`].
+//! The task that performs the actions of [`SyncState`].
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     SourceError, Sources,
     copy::{Copied, Copier},
-    state::{Action, Input, RequestId, State},
+    state::{Action, Input, RequestId, SyncState},
     status::SyncStatus,
 };
 
@@ -259,8 +259,8 @@ pub fn start(
         sources,
         applier,
         state: match &copier {
-            Some(copier) => State::new(tip).copying(copier.mode, copier.chain.origin()),
-            None => State::new(tip),
+            Some(copier) => SyncState::new(tip).copying(copier.mode, copier.chain.origin()),
+            None => SyncState::new(tip),
         },
         copier,
         copying: JoinSet::new(),
@@ -296,7 +296,7 @@ type Answer = (RequestId, Result<Vec<SyncBlock>, SourceError>);
 struct Runner {
     sources: Sources,
     applier: Arc<dyn Applier>,
-    state: State,
+    state: SyncState,
     copier: Option<Copier>,
     /// At most one.
     copying: JoinSet<Copied>,

@@ -144,9 +144,9 @@ struct Range {
     stage: Stage,
 }
 
-/// The state. Only [`State::step`] changes it from outside.
+/// The state. Only [`SyncState::step`] changes it from outside.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct SyncState {
     tip: u64,
     /// When the tip last moved.
     moved: Duration,
@@ -173,7 +173,7 @@ pub(crate) struct State {
     next_id: RequestId,
 }
 
-impl State {
+impl SyncState {
     pub(crate) fn new(tip: Height) -> Self {
         Self {
             tip: tip.0,

@@ -63,7 +63,7 @@ async fn a_transaction_that_overtakes_its_funding_is_pooled_after_the_block() {
     // Another thread has read the sender before that block.
     handle
         .txpool
-        .add(call(20, 1).sign(), Origin::Peer, SenderState::default())
+        .add(call(20, 1).sign(), TxOrigin::Peer, SenderState::default())
         .unwrap();
     assert_eq!(handle.txpool.len(), 2);
 }
@@ -156,7 +156,7 @@ fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
         aside.sender(),
     );
     txpool
-        .add(Arc::clone(&aside), Origin::Peer, sender)
+        .add(Arc::clone(&aside), TxOrigin::Peer, sender)
         .unwrap();
     assert!(txpool.set_aside(&aside.hash()));
 

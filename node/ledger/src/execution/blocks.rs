@@ -20,7 +20,7 @@ use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
     database::BlockState,
     deadline::{Evm, MAX_ROOT_TIME_PER_KEY, TimeLimit},
-    evm::{Refusal, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
+    evm::{EvmRejection, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
     records::{Governance, RequestFault, check_requests, requests_of},
     schedules::{BlockRules, Schedules, SystemWrite},
 };
@@ -103,10 +103,10 @@ pub fn build_block(
             Ok(Included::LogsDoNotFit { .. }) => {
                 txs.skip_sender(&tx, &SkipReason::Logs);
             }
-            Err(Refusal::Transaction(why)) if why.is_final() => txs.discard(&tx, &why),
-            Err(Refusal::Transaction(why)) => txs.skip_sender(&tx, &SkipReason::Invalid(why)),
-            Err(Refusal::State(error)) => return Err(error.into()),
-            Err(Refusal::Interrupted) => txs.interrupted(&tx),
+            Err(EvmRejection::Transaction(why)) if why.is_final() => txs.discard(&tx, &why),
+            Err(EvmRejection::Transaction(why)) => txs.skip_sender(&tx, &SkipReason::Invalid(why)),
+            Err(EvmRejection::State(error)) => return Err(error.into()),
+            Err(EvmRejection::Interrupted) => txs.interrupted(&tx),
         }
     }
     header.requests_hash = Some(requests_hash(&requests));
@@ -218,7 +218,7 @@ pub fn complete_block(
     let mut run = Run::start(spec, (&draft.header, rules), state, limit)?;
     for (index, tx) in draft.transactions.iter().enumerate() {
         let outcome = if tx.gas_limit() > run.gas_left() {
-            Err(Refusal::Transaction(TransactionError::GasLimitReached))
+            Err(EvmRejection::Transaction(TransactionError::GasLimitReached))
         } else {
             run.transact(tx)
         };
@@ -228,13 +228,13 @@ pub fn complete_block(
                 let size = run.log_bytes.saturating_add(bytes);
                 return Err(InvalidBlock::LogsTooLong { index, size, limit }.into());
             }
-            Err(Refusal::Transaction(why)) => {
+            Err(EvmRejection::Transaction(why)) => {
                 let hash = tx.hash();
                 let why = Box::new(why);
                 return Err(InvalidBlock::Transaction { index, hash, why }.into());
             }
-            Err(Refusal::State(error)) => return Err(error.into()),
-            Err(Refusal::Interrupted) => return Err(ExecutionError::Interrupted),
+            Err(EvmRejection::State(error)) => return Err(error.into()),
+            Err(EvmRejection::Interrupted) => return Err(ExecutionError::Interrupted),
         }
     }
     if limit.left() == Some(Duration::ZERO) {
@@ -394,12 +394,14 @@ impl<'a> Run<'a> {
     }
 
     /// Executes one transaction whose gas limit is not above [`Run::gas_left`].
-    fn transact(&mut self, tx: &Transaction) -> Result<Included, Refusal> {
+    fn transact(&mut self, tx: &Transaction) -> Result<Included, EvmRejection> {
         if !self.allows_unprotected && !tx.is_protected() {
-            return Err(Refusal::Transaction(TransactionError::NotReplayProtected));
+            return Err(EvmRejection::Transaction(
+                TransactionError::NotReplayProtected,
+            ));
         }
         Transaction::check_size(tx.raw(), self.params.max_transaction_bytes)
-            .map_err(Refusal::Transaction)?;
+            .map_err(EvmRejection::Transaction)?;
         if self.params.permissions {
             permit(&mut self.evm, tx.sender(), tx.is_create())?;
         }
@@ -454,7 +456,7 @@ impl<'a> Run<'a> {
     }
 
     /// Reserves time for the part of the roots that a transaction causes. A key costs once, however often the block changes it.
-    fn reserve_root(&mut self, state: &EvmState) -> Result<(), Refusal> {
+    fn reserve_root(&mut self, state: &EvmState) -> Result<(), EvmRejection> {
         let Some(reserved) = &mut self.reserved else {
             return Ok(());
         };
@@ -464,7 +466,7 @@ impl<'a> Run<'a> {
         let keys = u32::try_from(new.len()).unwrap_or(u32::MAX);
         let meter = &self.evm.ctx.chain;
         if new.len() > FREE_KEYS && !meter.has(MAX_ROOT_TIME_PER_KEY.saturating_mul(keys)) {
-            return Err(Refusal::Interrupted);
+            return Err(EvmRejection::Interrupted);
         }
         reserved.extend(new);
         meter.reserve(keys);
@@ -488,9 +490,9 @@ pub(super) fn begin_block<I>(evm: &mut Evm<'_, I>, header: &Header) -> Result<()
         // Both EIPs: a call that fails changes nothing, and the block stays valid.
         let done = evm.system_call_commit(contract, word.0.into());
         match done.map_err(|error| refusal(error, &evm.ctx, 0)) {
-            Ok(_) | Err(Refusal::Transaction(_)) => {}
-            Err(Refusal::State(error)) => return Err(error.into()),
-            Err(Refusal::Interrupted) => return Err(ExecutionError::Interrupted),
+            Ok(_) | Err(EvmRejection::Transaction(_)) => {}
+            Err(EvmRejection::State(error)) => return Err(error.into()),
+            Err(EvmRejection::Interrupted) => return Err(ExecutionError::Interrupted),
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use super::{
     CallError, CallOutcome, CallRequest, StateOverrides,
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
-    evm::{OUT_OF_GAS, Refusal, block_env, cfg, evm, halt_reason, permit, refusal},
+    evm::{EvmRejection, OUT_OF_GAS, block_env, cfg, evm, halt_reason, permit, refusal},
     schedules::BlockRules,
 };
 use crate::{
@@ -182,11 +182,11 @@ pub fn create_access_list(
 }
 
 /// Why a call was not executed with this gas limit.
-fn refused(refusal: Refusal, gas: u64) -> CallError {
+fn refused(refusal: EvmRejection, gas: u64) -> CallError {
     match refusal {
-        Refusal::State(error) => error.into(),
-        Refusal::Interrupted => CallError::Interrupted,
-        Refusal::Transaction(why) => CallError::Transaction { why, gas },
+        EvmRejection::State(error) => error.into(),
+        EvmRejection::Interrupted => CallError::Interrupted,
+        EvmRejection::Transaction(why) => CallError::Transaction { why, gas },
     }
 }
 
@@ -268,7 +268,7 @@ impl<'a> Session<'a> {
         &mut self.evm.ctx.journaled_state.database
     }
 
-    fn run(&mut self, gas_limit: u64) -> Result<Tried, Refusal> {
+    fn run(&mut self, gas_limit: u64) -> Result<Tried, EvmRejection> {
         let tx = TxEnv {
             gas_limit,
             ..self.tx.clone()
@@ -289,12 +289,12 @@ impl<'a> Session<'a> {
     fn try_once(&mut self, gas: u64) -> Result<Option<Tried>, CallError> {
         match self.run(gas) {
             Ok(tried) => Ok(Some(tried)),
-            Err(Refusal::State(error)) => Err(error.into()),
-            Err(Refusal::Interrupted) => Err(CallError::Interrupted),
-            Err(Refusal::Transaction(
+            Err(EvmRejection::State(error)) => Err(error.into()),
+            Err(EvmRejection::Interrupted) => Err(CallError::Interrupted),
+            Err(EvmRejection::Transaction(
                 TransactionError::IntrinsicGas { .. } | TransactionError::FloorDataGas { .. },
             )) => Ok(None),
-            Err(Refusal::Transaction(why)) => Err(CallError::Estimate { why, gas }),
+            Err(EvmRejection::Transaction(why)) => Err(CallError::Estimate { why, gas }),
         }
     }
 
@@ -369,7 +369,7 @@ pub(super) fn tx_env(spec: &ChainSpec, request: &CallRequest) -> Result<TxEnv, C
     })
 }
 
-impl From<StateError> for Refusal {
+impl From<StateError> for EvmRejection {
     fn from(error: StateError) -> Self {
         Self::State(error)
     }

@@ -143,17 +143,18 @@ pub(super) fn permit<I>(
     evm: &mut Evm<'_, I>,
     sender: Address,
     creates: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), EvmRejection> {
     let database = &mut evm.ctx.journaled_state.database;
     let role = Role::read(sender, |slot| database.storage(PERMISSIONS_ADDRESS, slot))?;
-    role.check(sender, creates).map_err(Refusal::Transaction)?;
+    role.check(sender, creates)
+        .map_err(EvmRejection::Transaction)?;
     // EIP-3860 makes CREATE and CREATE2 fail above this length.
     evm.ctx.cfg.limit_contract_initcode_size = (role < Role::Deployer).then_some(0);
     Ok(())
 }
 
 /// Why revm did not execute a transaction.
-pub(super) enum Refusal {
+pub(super) enum EvmRejection {
     /// The transaction is not valid.
     Transaction(TransactionError),
     /// The store failed.
@@ -167,17 +168,17 @@ pub(super) fn refusal(
     error: EVMError<StateError, InvalidTransaction>,
     context: &EvmContext<'_>,
     base_fee: u64,
-) -> Refusal {
+) -> EvmRejection {
     if context.chain.interrupted {
-        return Refusal::Interrupted;
+        return EvmRejection::Interrupted;
     }
     match error {
-        EVMError::Database(error) => Refusal::State(error),
+        EVMError::Database(error) => EvmRejection::State(error),
         EVMError::Transaction(error) => {
-            Refusal::Transaction(in_geths_words(error, context, base_fee))
+            EvmRejection::Transaction(in_geths_words(error, context, base_fee))
         }
         // Nothing in the environment or in the store can cause these: it is the transaction.
-        other => Refusal::Transaction(TransactionError::Other {
+        other => EvmRejection::Transaction(TransactionError::Other {
             detail: other.to_string(),
         }),
     }

@@ -24,7 +24,7 @@ use super::{
     calls::{outcome, override_state, tx_env},
     database::BlockState,
     deadline::EvmContext,
-    evm::{Refusal, begin_transaction, block_env, cfg, evm, refusal},
+    evm::{EvmRejection, begin_transaction, block_env, cfg, evm, refusal},
     schedules::BlockRules,
 };
 use crate::{
@@ -221,9 +221,9 @@ fn simulate_block<'a>(
         evm.inspector.open.clear();
         let done = evm.inspect_tx(tx);
         let mut done = done.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
-            Refusal::Transaction(why) => SimulationError::Transaction { why, gas },
-            Refusal::State(error) => error.into(),
-            Refusal::Interrupted => CallError::Interrupted.into(),
+            EvmRejection::Transaction(why) => SimulationError::Transaction { why, gas },
+            EvmRejection::State(error) => error.into(),
+            EvmRejection::Interrupted => CallError::Interrupted.into(),
         })?;
         let max_used_gas = done.result.gas().total_gas_spent();
         let ended = outcome(done.result, &evm.ctx);

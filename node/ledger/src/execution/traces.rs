@@ -37,7 +37,7 @@ use super::{
     calls::Session,
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
-    evm::{Refusal, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
+    evm::{EvmRejection, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
     schedules::BlockRules,
     struct_logs::{StepSink, StructLogger},
 };
@@ -88,12 +88,12 @@ pub enum TraceError {
     State(#[from] StateError),
 }
 
-impl From<Refusal> for TraceError {
-    fn from(refusal: Refusal) -> Self {
+impl From<EvmRejection> for TraceError {
+    fn from(refusal: EvmRejection) -> Self {
         match refusal {
-            Refusal::Transaction(why) => Self::Transaction(why),
-            Refusal::State(error) => Self::State(error),
-            Refusal::Interrupted => Self::Interrupted,
+            EvmRejection::Transaction(why) => Self::Transaction(why),
+            EvmRejection::State(error) => Self::State(error),
+            EvmRejection::Interrupted => Self::Interrupted,
         }
     }
 }

@@ -41,7 +41,7 @@ struct Upper {
 }
 
 /// Account of a storage trie, `None` for the trie of accounts, and a path in it.
-type Place = (Option<Key>, Prefix);
+type TriePath = (Option<Key>, Prefix);
 
 /// A download of the state with one root.
 ///
@@ -55,9 +55,9 @@ pub struct Download {
     asked: BTreeMap<PartRequest, Expected>,
     /// Codes to ask for.
     codes: BTreeSet<Key>,
-    uppers: BTreeMap<Place, Upper>,
+    uppers: BTreeMap<TriePath, Upper>,
     /// Leaves of the parts below an upper branch.
-    leaves: BTreeMap<Place, u64>,
+    leaves: BTreeMap<TriePath, u64>,
     progress: Progress,
 }
 
@@ -237,7 +237,7 @@ impl Download {
     pub fn finish(mut self) -> StateDiff {
         assert!(self.is_complete(), "parts of the state are missing");
         let mut diff = StateDiff::default();
-        let mut uppers: Vec<(Place, Upper)> = self.uppers.into_iter().collect();
+        let mut uppers: Vec<(TriePath, Upper)> = self.uppers.into_iter().collect();
         // Longest paths first: a branch needs the leaves of those below it.
         uppers.sort_unstable_by_key(|((_, path), _)| std::cmp::Reverse(path.0.len()));
         for ((account, path), upper) in uppers {

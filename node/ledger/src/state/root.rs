@@ -9,7 +9,7 @@ use axolotl_cores::Cores;
 use super::{
     Account, BUCKET_LEAVES, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff,
     StateError,
-    trie::{self, Change, KEYS_PER_CORE, Leaf, Stored, Updated},
+    trie::{self, KEYS_PER_CORE, Leaf, LeafChange, Stored, Updated},
 };
 
 /// The trie of accounts.
@@ -101,7 +101,7 @@ pub fn update_tries(
             None => return Err(StateError(format!("no account {key}, but storage of it"))),
         }
     }
-    let changes: Vec<Change<Account>> = diff.accounts.iter().map(|(k, v)| (*k, *v)).collect();
+    let changes: Vec<LeafChange<Account>> = diff.accounts.iter().map(|(k, v)| (*k, *v)).collect();
     let root = collect(None, trie::update(&Accounts(base), &changes, cores)?);
     let mut after = Branches::from_iter(after);
     let mut before: Branches = after.keys().map(|key| (*key, None)).collect();
@@ -118,7 +118,8 @@ fn update_storage(
 ) -> Result<Vec<(B256, Updated)>, StateError> {
     let update = |&(&account, slots): &(&B256, &BTreeMap<B256, U256>), cores| {
         let value = |value: &U256| (!value.is_zero()).then_some(*value);
-        let changes: Vec<Change<U256>> = slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
+        let changes: Vec<LeafChange<U256>> =
+            slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
         let updated = trie::update(&Storage { state, account }, &changes, cores)?;
         Ok((account, updated))
     };

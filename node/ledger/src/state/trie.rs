@@ -43,7 +43,7 @@ const KEY_NIBBLES: usize = 64;
 pub(crate) type Leaf<V> = (B256, V);
 
 /// A key and its value after a change; `None` when it is removed.
-pub(super) type Change<V> = (B256, Option<V>);
+pub(super) type LeafChange<V> = (B256, Option<V>);
 
 /// A value in a trie.
 pub(crate) trait Value: Clone + Send + Sync {

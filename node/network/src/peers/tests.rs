@@ -89,14 +89,14 @@ fn a_peer_is_connected_after_status_and_pong_and_until_pongs_stop() {
     peers.pong(start, &key(1), connection(1), Duration::from_millis(1));
     assert_eq!(peers.changes(start), []);
     peers.status(start, 5, &key(1), status());
-    assert_eq!(peers.changes(start), [Change::Connected(key(1))]);
+    assert_eq!(peers.changes(start), [PeerChange::Connected(key(1))]);
     assert_eq!(peers.changes(start + PONG_FRESH), []);
     let late = start + PONG_FRESH + Duration::from_millis(1);
-    assert_eq!(peers.changes(late), [Change::Disconnected(key(1))]);
+    assert_eq!(peers.changes(late), [PeerChange::Disconnected(key(1))]);
     peers.pong(late, &key(1), connection(1), Duration::from_millis(1));
-    assert_eq!(peers.changes(late), [Change::Connected(key(1))]);
+    assert_eq!(peers.changes(late), [PeerChange::Connected(key(1))]);
     peers.disconnected(late, &key(1), connection(1));
-    assert_eq!(peers.changes(late), [Change::Disconnected(key(1))]);
+    assert_eq!(peers.changes(late), [PeerChange::Disconnected(key(1))]);
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn answering(now: Instant) -> Peers {
     let mut peers = resting(now);
     assert_eq!(peers.pings(now), [], "the connection sends the first one");
     peers.pong(now, &key(1), connection(1), Duration::ZERO);
-    assert_eq!(peers.changes(now), [Change::Connected(key(1))]);
+    assert_eq!(peers.changes(now), [PeerChange::Connected(key(1))]);
     peers
 }
 

@@ -4,7 +4,7 @@ fn key(i: u8) -> PublicKey {
     PublicKey([i; 32])
 }
 
-fn place(height: u64) -> Place {
+fn place(height: u64) -> VotePosition {
     (Epoch(0), Height(height))
 }
 
@@ -16,7 +16,7 @@ struct World {
     view: View,
     /// Validators whose statuses show what this node signs.
     hears: Vec<u8>,
-    taken: Vec<(u64, Step)>,
+    taken: Vec<(u64, RepairStep)>,
 }
 
 impl World {
@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Time passes in which this node signs twice a second, and each step is performed.
-    fn run(&mut self, seconds: u64) -> Vec<(u64, Step)> {
+    fn run(&mut self, seconds: u64) -> Vec<(u64, RepairStep)> {
         self.taken.clear();
         for _ in 0..2 * seconds {
             self.now += Duration::from_millis(500);
@@ -84,7 +84,7 @@ fn nothing_is_done_while_votes_pass() {
 
 #[test]
 fn a_peer_that_lacks_our_votes_gets_our_subscriptions_then_is_dialled_again() {
-    use Step::{Announce, Reconnect};
+    use RepairStep::{Announce, Reconnect};
     let mut world = World::new(4, 3);
     world.run(10);
     world.hears.retain(|i| *i != 3);
@@ -109,7 +109,7 @@ fn a_peer_that_lacks_our_votes_gets_our_subscriptions_then_is_dialled_again() {
 
 #[test]
 fn a_peer_whose_votes_are_missing_is_treated_alike() {
-    use Step::{Announce, Reconnect};
+    use RepairStep::{Announce, Reconnect};
     let mut world = World::new(4, 3);
     world.run(1);
     world.peer(2).missing_since = Some(world.now);
@@ -142,7 +142,7 @@ fn a_height_skipped_before_a_pause_is_no_trouble() {
 
 #[test]
 fn votes_that_are_lost_on_an_idle_chain_are_missed_at_the_next_block() {
-    use Step::{Announce, Reconnect};
+    use RepairStep::{Announce, Reconnect};
     let mut world = idle_after_a_skipped_height();
     assert_eq!(world.run(5), []);
     world.view.quiet_since = Some(world.now);
@@ -158,7 +158,7 @@ fn a_fresh_connection_has_its_time() {
     assert_eq!(world.run(60), [], "it is dialled anyway");
     world.peer(2).connected = true;
     assert_eq!(world.run(3), []);
-    assert_eq!(world.run(1), [(63, Step::Announce(key(2)))]);
+    assert_eq!(world.run(1), [(63, RepairStep::Announce(key(2)))]);
 }
 
 #[test]
@@ -175,8 +175,10 @@ fn an_old_status_shows_nothing() {
 
 #[test]
 fn the_network_is_restarted_where_a_quorum_is_out_of_reach_and_not_more_often_than_once_a_minute() {
-    let restarts = |steps: &[(u64, Step)]| -> Vec<u64> {
-        let restarts = steps.iter().filter(|(_, step)| *step == Step::Restart);
+    let restarts = |steps: &[(u64, RepairStep)]| -> Vec<u64> {
+        let restarts = steps
+            .iter()
+            .filter(|(_, step)| *step == RepairStep::Restart);
         restarts.map(|(at, _)| *at).collect()
     };
     // (validators, quorum, who lacks our votes, restarts)
@@ -212,7 +214,7 @@ fn who_is_gone_is_not_brought_back_by_a_restart() {
     }
     assert_eq!(world.run(120), [], "the third one is reached");
     world.peer(4).connected = false;
-    assert_eq!(world.run(3), [(120, Step::Restart)], "nobody is");
+    assert_eq!(world.run(3), [(120, RepairStep::Restart)], "nobody is");
     // A node that does not vote leaves its network alone.
     let mut world = World::new(4, 3);
     world.view.signed = None;
@@ -229,7 +231,7 @@ fn the_jitter_is_each_nodes_own_and_bounded() {
         world.paths = VotePaths::new(seed);
         world.hears.clear();
         let steps = world.run(30);
-        let restart = steps.iter().find(|(_, step)| *step == Step::Restart);
+        let restart = steps.iter().find(|(_, step)| *step == RepairStep::Restart);
         restart.unwrap().0
     };
     let times: Vec<u64> = (0..50).map(|i| at(i * 1_234_567)).collect();
@@ -248,6 +250,9 @@ fn a_status_is_asked_for_when_it_can_show_a_lost_vote() {
     assert!(!world.paths.needs_statuses(start, &world.view));
     assert!(world.paths.needs_statuses(due, &world.view));
     world.peer(2).holds = Some((due, Some(place(1))));
-    assert_eq!(world.paths.step(due, &world.view), [Step::Announce(key(2))]);
+    assert_eq!(
+        world.paths.step(due, &world.view),
+        [RepairStep::Announce(key(2))]
+    );
     assert!(!world.paths.needs_statuses(due, &world.view));
 }

@@ -7,7 +7,7 @@ use axolotl_common::limits::BURST;
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{Client, JournalFailure, Origin, SenderState, TxPoolError};
+use axolotl_txpool::{Client, JournalFailure, SenderState, TxOrigin, TxPoolError};
 use serde_json::value::RawValue;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -191,7 +191,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         }
     }
     let sender = sender_state(rpc, &*state, tx.sender(), account)?;
-    let origin = client_of(rpc).map_or(Origin::Local, Origin::Client);
+    let origin = client_of(rpc).map_or(TxOrigin::Local, TxOrigin::Client);
     match txpool.add(Arc::clone(&tx), origin, sender) {
         Ok(added) => {
             // The transaction is accepted; if this fails, the next block does the same.

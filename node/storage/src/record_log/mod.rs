@@ -48,7 +48,7 @@ mod tests;
 pub use reader::{Item, LogReader, Records};
 pub use segment::RECORD_HEADER_BYTES;
 use segment::{
-    SEGMENT_HEADER_BYTES, Segment, Step, after, checksum, create_segment, cut, find_record,
+    SEGMENT_HEADER_BYTES, ScanStep, Segment, after, checksum, create_segment, cut, find_record,
     list_segments, marker, open_for_writing, step, was_durable,
 };
 
@@ -188,15 +188,15 @@ impl RecordLog {
             }
             loop {
                 match step(&file, segment, offset, options.max_record_bytes)? {
-                    Step::End => break,
-                    Step::Record { offset: at, record } => {
+                    ScanStep::End => break,
+                    ScanStep::Record { offset: at, record } => {
                         offset = after(at, &record.payload);
                         visit(Record {
                             position: segment.base + at,
                             payload: record.payload,
                         });
                     }
-                    Step::Unreadable { from } => {
+                    ScanStep::Unreadable { from } => {
                         if last && !was_durable(&file, segment, from, options.max_record_bytes)? {
                             report.cut = Some(segment.stretch(from, segment.len()));
                             cut(segment, from, options.access)?;

@@ -11,7 +11,8 @@ use parking_lot::RwLock;
 use super::{
     LogError, LogOptions, Record, Stretch,
     segment::{
-        SEGMENT_HEADER_BYTES, Segment, Step, after, find_record, list_segments, read_record, step,
+        SEGMENT_HEADER_BYTES, ScanStep, Segment, after, find_record, list_segments, read_record,
+        step,
     },
 };
 use crate::access::DataFile;
@@ -136,15 +137,15 @@ impl Records {
                 return Ok(None);
             };
             match step(file, segment, *offset, self.max_record_bytes)? {
-                Step::End => self.current = None,
-                Step::Record { offset: at, record } => {
+                ScanStep::End => self.current = None,
+                ScanStep::Record { offset: at, record } => {
                     *offset = after(at, &record.payload);
                     return Ok(Some(Item::Record(Record {
                         position: segment.base + at,
                         payload: record.payload,
                     })));
                 }
-                Step::Unreadable { from } => {
+                ScanStep::Unreadable { from } => {
                     let next = find_record(file, segment, from + 1, self.max_record_bytes)?;
                     *offset = next.unwrap_or(segment.len());
                     return Ok(Some(Item::Damage(segment.stretch(from, *offset))));

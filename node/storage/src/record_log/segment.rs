@@ -180,7 +180,7 @@ pub(super) fn find_record(
 }
 
 /// One step of a scan.
-pub(super) enum Step {
+pub(super) enum ScanStep {
     Record { offset: u64, record: RawRecord },
     Unreadable { from: u64 },
     End,
@@ -191,14 +191,14 @@ pub(super) fn step(
     segment: &Segment,
     offset: u64,
     max_record_bytes: usize,
-) -> Result<Step, FileError> {
+) -> Result<ScanStep, FileError> {
     if offset >= segment.len() {
-        return Ok(Step::End);
+        return Ok(ScanStep::End);
     }
     Ok(
         match read_record(file, segment, offset, max_record_bytes)? {
-            Ok(record) => Step::Record { offset, record },
-            Err(_) => Step::Unreadable { from: offset },
+            Ok(record) => ScanStep::Record { offset, record },
+            Err(_) => ScanStep::Unreadable { from: offset },
         },
     )
 }

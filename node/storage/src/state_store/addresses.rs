@@ -14,7 +14,7 @@ use super::{ENTRY_BYTES, Pending, StateStore, StoreError, base::Base};
 use crate::schema::{ADDRESSES, ADDRESSES_FROM, META, read_height};
 
 /// Place of a transaction: the height of its block, and its index there.
-pub type TxPlace = (u64, u32);
+pub type TxPosition = (u64, u32);
 
 /// The end of a range from which transactions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Order {
 /// An address with the place of a transaction, big-endian: ascending by address, then by age.
 pub type AddressKey = [u8; 32];
 
-fn key(address: &Address, (height, index): TxPlace) -> AddressKey {
+fn key(address: &Address, (height, index): TxPosition) -> AddressKey {
     let mut key = [0; 32];
     key[..20].copy_from_slice(address.as_slice());
     key[20..28].copy_from_slice(&height.to_be_bytes());
@@ -46,7 +46,7 @@ fn key(address: &Address, (height, index): TxPlace) -> AddressKey {
     key
 }
 
-fn place(key: &AddressKey) -> TxPlace {
+fn place(key: &AddressKey) -> TxPosition {
     let (mut height, mut index) = ([0; 8], [0; 4]);
     height.copy_from_slice(&key[20..28]);
     index.copy_from_slice(&key[28..]);
@@ -97,8 +97,8 @@ impl Pending {
     pub fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPlace>,
-    ) -> impl DoubleEndedIterator<Item = TxPlace> {
+        places: Range<TxPosition>,
+    ) -> impl DoubleEndedIterator<Item = TxPosition> {
         // An inverted range would panic.
         let end = places.end.max(places.start);
         let range = key(address, places.start)..key(address, end);
@@ -196,10 +196,10 @@ impl Base {
     pub fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPlace>,
+        places: Range<TxPosition>,
         order: Order,
         most: usize,
-    ) -> Result<Vec<TxPlace>, StoreError> {
+    ) -> Result<Vec<TxPosition>, StoreError> {
         let Some(addresses) = &self.addresses else {
             return Ok(Vec::new());
         };

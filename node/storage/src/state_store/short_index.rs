@@ -10,7 +10,7 @@
 use alloy_primitives::B256;
 use redb::{ReadTransaction, StorageError, TableError};
 
-use super::{TxPlace, levels::LevelsView};
+use super::{TxPosition, levels::LevelsView};
 use crate::schema::SHORT_TRANSACTIONS;
 
 /// Among a billion transactions, one lookup in 72 million reads a block in vain. A sender can find two of its own with one
@@ -20,7 +20,7 @@ const HEIGHT_BYTES: usize = 5;
 const KEY_BYTES: usize = PREFIX_BYTES + HEIGHT_BYTES + size_of::<u16>();
 
 /// Returns the entry of a transaction; `None` if its place does not fit, so that it needs one with the whole hash.
-pub(super) fn key(hash: &B256, (height, index): TxPlace) -> Option<[u8; KEY_BYTES]> {
+pub(super) fn key(hash: &B256, (height, index): TxPosition) -> Option<[u8; KEY_BYTES]> {
     let index = u16::try_from(index).ok()?;
     let place = u128::from(height) << u16::BITS | u128::from(index);
     let place = place.to_be_bytes();
@@ -36,7 +36,7 @@ fn padded(hash: &B256, padding: u8) -> [u8; KEY_BYTES] {
     key
 }
 
-fn place([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPlace {
+fn place([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPosition {
     let index = u16::from_be_bytes([high, low]);
     (u64::from_be_bytes([0, 0, 0, a, b, c, d, e]), index.into())
 }
@@ -55,7 +55,7 @@ impl ShortIndex {
     }
 
     /// Returns the places of all transactions whose hashes begin like this one, ascending.
-    pub(super) fn places(&self, hash: &B256) -> Result<Vec<TxPlace>, StorageError> {
+    pub(super) fn places(&self, hash: &B256) -> Result<Vec<TxPosition>, StorageError> {
         let entries = self.0.range(&padded(hash, 0), &padded(hash, u8::MAX))?;
         entries.map(|entry| Ok(place(*entry?.0.value()))).collect()
     }

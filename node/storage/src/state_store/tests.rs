@@ -146,7 +146,7 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
 fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
     let dir = tempfile::tempdir().unwrap();
     let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
-    let with = |entries: &[(B256, TxPlace)]| Pending {
+    let with = |entries: &[(B256, TxPosition)]| Pending {
         transactions: entries.iter().copied().collect(),
         ..Pending::default()
     };

@@ -2,7 +2,7 @@ use alloy_consensus::Header;
 
 use super::*;
 use crate::{
-    Origin, TxPoolLimits,
+    TxOrigin, TxPoolLimits,
     test_chain::{Call, GWEI},
     tests::{TO, rich, tx, txpool},
 };
@@ -23,7 +23,7 @@ fn encoded(txs: &[Tx]) -> Vec<u8> {
 fn the_transactions_of_a_block_are_decoded_once() {
     let pool = txpool(TxPoolLimits::default());
     let txs = transfers();
-    pool.add(Arc::clone(&txs[3]), Origin::Peer, rich(0))
+    pool.add(Arc::clone(&txs[3]), TxOrigin::Peer, rich(0))
         .unwrap();
     let bytes = encoded(&txs);
     let first = pool.decode_block(&bytes).unwrap().transactions;

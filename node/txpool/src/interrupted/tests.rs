@@ -19,7 +19,7 @@ fn pool_with(txs: &[Tx]) -> TxPool {
 }
 
 fn add(pool: &TxPool, tx: &Tx) -> Result<Added, TxPoolError> {
-    pool.add(Arc::clone(tx), Origin::Local, rich(0))
+    pool.add(Arc::clone(tx), TxOrigin::Local, rich(0))
 }
 
 fn hashes(txs: &[Tx]) -> Vec<B256> {
@@ -119,7 +119,7 @@ fn what_is_set_aside_is_forgotten_with_its_nonce() {
     let by_state = pool_with(&own[..1]);
     by_state.set_aside(&own[0].hash());
     assert!(by_state.is_empty() && by_state.knows(&own[0].hash()));
-    let late = by_state.add(Arc::clone(&own[0]), Origin::Local, rich(1));
+    let late = by_state.add(Arc::clone(&own[0]), TxOrigin::Local, rich(1));
     assert!(matches!(late, Err(TxPoolError::NonceTooLow { .. })));
     assert!(!by_state.knows(&own[0].hash()));
 }

@@ -176,14 +176,14 @@ impl Drop for Handle {
 /// State shared between the writer and the pool.
 #[derive(Debug)]
 struct Shared {
-    state: Mutex<State>,
+    state: Mutex<JournalState>,
     wake_writer: Condvar,
     written: Condvar,
     pending_bytes_max: usize,
 }
 
 #[derive(Debug)]
-struct State {
+struct JournalState {
     pending: Vec<Entry>,
     pending_bytes: usize,
     /// When the journal's thread looks for pending entries, at the latest; `None` while it sleeps until it is woken.
@@ -225,7 +225,7 @@ impl Shared {
     }
 }
 
-impl State {
+impl JournalState {
     /// Drops the pending entries: the file is rewritten from the pool, which holds them.
     fn drop_pending(&mut self) {
         self.pending.clear();
@@ -280,7 +280,7 @@ impl Journal {
         }
         counters.journal_damaged.inc_by(recovered.damaged as u64);
         let shared = Arc::new(Shared {
-            state: Mutex::new(State {
+            state: Mutex::new(JournalState {
                 pending: Vec::new(),
                 pending_bytes: 0,
                 write_at: None,
@@ -386,7 +386,7 @@ impl Journal {
         if state.written < goal && !state.pending.is_empty() && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();
         }
-        let is_pending = |state: &mut State| state.written < goal && state.failure.is_none();
+        let is_pending = |state: &mut JournalState| state.written < goal && state.failure.is_none();
         shared
             .written
             .wait_while_for(&mut state, is_pending, timeout);

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::test_chain::{CHAIN_ID, Call, GWEI, spec};
 use crate::{
-    Origin, Standing, TxPool, TxPoolError,
+    Standing, TxOrigin, TxPool, TxPoolError,
     tests::{BASE_FEE, rich, tx},
 };
 
@@ -217,7 +217,7 @@ impl Kept {
     }
 }
 
-fn add(pool: &TxPool, tx: &Tx, origin: Origin) -> Result<(), TxPoolError> {
+fn add(pool: &TxPool, tx: &Tx, origin: TxOrigin) -> Result<(), TxPoolError> {
     pool.add(Arc::clone(tx), origin, rich(0)).map(drop)
 }
 
@@ -232,12 +232,12 @@ fn what_was_flushed_outlives_the_pool() {
     assert!(recovered.transactions.is_empty() && recovered.damaged == 0);
     // Nonce 1 before 0; one by gossip; one that is refused; one twice.
     let taken = [cheap(0, 1), cheap(1, 0), cheap(0, 0), cheap(2, 0)];
-    add(&pool, &taken[0], Origin::Local).unwrap();
-    add(&pool, &taken[1], Origin::Peer).unwrap();
-    add(&pool, &taken[2], Origin::Local).unwrap();
-    add(&pool, &taken[2], Origin::Peer).unwrap_err();
-    add(&pool, &tx(5, 0, 1, 1), Origin::Local).unwrap_err();
-    add(&pool, &taken[3], Origin::Local).unwrap();
+    add(&pool, &taken[0], TxOrigin::Local).unwrap();
+    add(&pool, &taken[1], TxOrigin::Peer).unwrap();
+    add(&pool, &taken[2], TxOrigin::Local).unwrap();
+    add(&pool, &taken[2], TxOrigin::Peer).unwrap_err();
+    add(&pool, &tx(5, 0, 1, 1), TxOrigin::Local).unwrap_err();
+    add(&pool, &taken[3], TxOrigin::Local).unwrap();
     // What leaves the pool before it was written need not be in the file.
     pool.flush().unwrap();
     pool.mark_heavy(&taken[1].hash());
@@ -249,7 +249,7 @@ fn what_was_flushed_outlives_the_pool() {
     assert_eq!(hashes(&recovered.transactions), hashes(&taken));
     assert_eq!((recovered.damaged, recovered.torn_bytes), (0, 0));
     for tx in &recovered.transactions {
-        let added = add(&again, tx, Origin::Returned);
+        let added = add(&again, tx, TxOrigin::Returned);
         match added {
             Err(TxPoolError::SetAside) => {
                 assert_eq!(tx.hash(), taken[3].hash());
@@ -274,7 +274,7 @@ fn transactions_of_peers_are_written_without_a_client() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
     for from in 0..3 {
-        add(&pool, &cheap(from, 0), Origin::Peer).unwrap();
+        add(&pool, &cheap(from, 0), TxOrigin::Peer).unwrap();
     }
     let end = Instant::now() + DEADLINE;
     while kept.file().entries.len() < 3 {
@@ -289,7 +289,7 @@ fn a_torn_tail_and_damage_cost_what_they_hit() {
     let (pool, _) = kept.open();
     let taken: Vec<Tx> = (0..5).map(|from| cheap(from, 0)).collect();
     for tx in &taken {
-        add(&pool, tx, Origin::Local).unwrap();
+        add(&pool, tx, TxOrigin::Local).unwrap();
     }
     pool.flush().unwrap();
     let mut bytes = std::fs::read(kept.path()).unwrap();
@@ -322,7 +322,7 @@ fn what_is_no_journal_is_put_aside() {
         std::fs::write(kept.path(), nonsense).unwrap();
         let (pool, recovered) = kept.open();
         assert!(recovered.transactions.is_empty() && recovered.damaged == 1);
-        add(&pool, &cheap(0, 0), Origin::Local).unwrap();
+        add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
         pool.flush().unwrap();
         let aside = std::fs::read(beside(&kept.path(), "unreadable")).unwrap();
         assert_eq!(aside, nonsense);
@@ -364,7 +364,7 @@ fn the_file_stays_within_its_bound() {
         }
         let state = rich(if stays { 0 } else { nonce });
         let tx = cheap(from, nonce);
-        pool.add(Arc::clone(&tx), Origin::Local, state).unwrap();
+        pool.add(Arc::clone(&tx), TxOrigin::Local, state).unwrap();
         pool.flush().unwrap();
         largest = largest.max(std::fs::metadata(kept.path()).unwrap().len());
         if !stays {
@@ -402,7 +402,7 @@ fn more_than_the_pool_can_hold_keeps_the_newest() {
     let (pool, _) = kept.open();
     let taken: Vec<Tx> = (0..10).map(|from| cheap(from, 0)).collect();
     for tx in &taken {
-        add(&pool, tx, Origin::Local).unwrap();
+        add(&pool, tx, TxOrigin::Local).unwrap();
     }
     pool.flush().unwrap();
     drop(pool);
@@ -418,13 +418,13 @@ fn a_journal_that_cannot_be_written_refuses_clients_until_it_can() {
     let (pool, recovered) = kept.open_as_it_is();
     assert_eq!(recovered.damaged, 0, "no directory is no damage");
     pool.flush().unwrap_err();
-    add(&pool, &cheap(1, 0), Origin::Peer).unwrap();
+    add(&pool, &cheap(1, 0), TxOrigin::Peer).unwrap();
     let failure = pool.flush().unwrap_err();
     assert!(
         failure.to_string().starts_with("cannot create it: "),
         "{failure}"
     );
-    let refused = add(&pool, &cheap(0, 0), Origin::Local).unwrap_err();
+    let refused = add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap_err();
     assert!(
         refused
             .to_string()
@@ -439,7 +439,7 @@ fn a_journal_that_cannot_be_written_refuses_clients_until_it_can() {
 
     kept.make_directory();
     let end = Instant::now() + DEADLINE;
-    while let Err(error) = add(&pool, &cheap(0, 0), Origin::Local) {
+    while let Err(error) = add(&pool, &cheap(0, 0), TxOrigin::Local) {
         assert!(Instant::now() < end, "{error}");
         std::thread::yield_now();
     }
@@ -463,7 +463,7 @@ fn a_file_that_a_client_cannot_append_to_is_written_again() {
         // Opened for reading.
         current.file = std::fs::File::open(kept.path()).unwrap();
     }
-    add(&pool, &cheap(0, 0), Origin::Local).unwrap();
+    add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
     // Whether the next attempt has succeeded by now depends on the machine.
     drop(pool.flush());
     let entry = Entry::Transaction(cheap(0, 0).raw().clone());
@@ -479,13 +479,13 @@ fn a_file_that_a_client_cannot_append_to_is_written_again() {
 fn a_file_that_goes_on_being_written_is_not_the_old_one() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
-    add(&pool, &cheap(0, 0), Origin::Local).unwrap();
+    add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
     pool.flush().unwrap();
     // A rewrite replaces the file; later entries are in the new one.
     pool.set_waiting(Vec::new());
-    add(&pool, &cheap(1, 0), Origin::Local).unwrap();
+    add(&pool, &cheap(1, 0), TxOrigin::Local).unwrap();
     pool.flush().unwrap();
-    add(&pool, &cheap(2, 0), Origin::Local).unwrap();
+    add(&pool, &cheap(2, 0), TxOrigin::Local).unwrap();
     pool.flush().unwrap();
     // What was in the pool and not yet pushed when the file was rewritten is in it twice, which does no harm.
     let entries = kept.file().entries;
@@ -502,7 +502,7 @@ fn a_push_beyond_the_bound_is_in_the_next_rewrite() {
     kept.options.pending_bytes_max = 1;
     let (pool, _) = kept.open();
     for from in 0..10 {
-        add(&pool, &cheap(from, 0), Origin::Peer).unwrap();
+        add(&pool, &cheap(from, 0), TxOrigin::Peer).unwrap();
     }
     pool.mark_heavy(&cheap(3, 0).hash());
     pool.flush().unwrap();
@@ -517,7 +517,7 @@ fn a_client_does_not_wait_for_a_disk_that_hangs() {
     kept.options.flush_timeout = Duration::from_millis(50);
     kept.make_directory();
     let (pool, _) = kept.open_as_it_is();
-    add(&pool, &cheap(0, 0), Origin::Local).unwrap();
+    add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
     let inner = pool_of(&pool);
     let failure = {
         // The writer needs the pool for a rewrite.
@@ -545,7 +545,7 @@ fn many_clients_at_once_lose_nothing() {
             let pool = pool.clone();
             std::thread::spawn(move || {
                 for nonce in 0..25 {
-                    add(&pool, &cheap(from, nonce), Origin::Local).unwrap();
+                    add(&pool, &cheap(from, nonce), TxOrigin::Local).unwrap();
                     pool.flush().unwrap();
                 }
             })

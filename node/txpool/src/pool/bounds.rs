@@ -9,7 +9,7 @@ use axolotl_ledger::Tx;
 use super::Pool;
 use crate::{
     dropped::DropReason,
-    limits::{Origin, SenderState, TxPoolError},
+    limits::{SenderState, TxOrigin, TxPoolError},
     queue::{Pooled, Rank, TailKey, price},
     reserve::Client,
     room::Room,
@@ -104,10 +104,10 @@ impl Pool {
     /// Evicts transactions that rank lower or pay less than the new one, which is already in the pool, until the
     /// bounds hold; as a last resort, for an executable one, its sender's highest nonces.
     /// Returns `None`, and evicts none, when that is not enough.
-    pub(super) fn make_room(&mut self, new: &Tx, origin: Origin) -> Option<Vec<Tx>> {
+    pub(super) fn make_room(&mut self, new: &Tx, origin: TxOrigin) -> Option<Vec<Tx>> {
         let ready = self.senders.get(&new.sender()).map_or(0, |q| q.ready);
         let worth = (
-            Rank::of(new.nonce() < ready, origin != Origin::Peer),
+            Rank::of(new.nonce() < ready, origin != TxOrigin::Peer),
             price(new, self.base_fee),
         );
         let mut out: Vec<(Pooled, SenderState)> = Vec::new();

@@ -225,7 +225,7 @@ proptest! {
                         ..Call::transfer(from, state.nonce + ahead, TO, 1)
                     };
                     let tx = call.sign();
-                    let taken = pool.add(Arc::clone(&tx), Origin::Peer, state);
+                    let taken = pool.add(Arc::clone(&tx), TxOrigin::Peer, state);
                     prop_assert_eq!(reference.add(&tx), taken.is_ok(), "{:?}", taken);
                 }
                 Step::Block { count, base_fee: next } => {

@@ -27,10 +27,10 @@ use crate::{
     planning,
     types::{
         effect::{Moment, Output},
-        instance::{Exit, Instance, ManagedRecord, Origin},
+        instance::{Exit, Instance, InstanceOrigin, ManagedRecord},
         node::NodeRecord,
         reason::Removal,
-        refusal::Refusal,
+        refusal::CallRefusal,
         rights::{Grant, Standing},
         rules::Rules,
         stored::Stored,
@@ -54,7 +54,7 @@ pub(crate) fn output() -> Output {
 pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
     let node = NodeId::numbered(number);
     state.kernel.fleet.put(
-        vec![ManagedRecord::new(number, Origin::Registry)],
+        vec![ManagedRecord::new(number, InstanceOrigin::Registry)],
         &mut output(),
     );
     let instance = Instance {
@@ -243,7 +243,7 @@ fn news_of_a_validator_is_its_own_report_or_that_of_peers_and_grows_old() {
 
 #[test]
 fn a_validator_that_keeps_registering_is_waited_for_until_it_falls_silent() {
-    use crate::kernel::planner::observed::Condition;
+    use crate::kernel::planner::observed::ValidatorCondition;
 
     let mut state = state(4);
     let at = |seconds: u64| AT + Duration::from_secs(seconds);
@@ -260,12 +260,12 @@ fn a_validator_that_keeps_registering_is_waited_for_until_it_falls_silent() {
             beat(&mut state, at(seconds), i, 1);
         }
         let condition = first(&state, at(seconds + 14));
-        let is_awaited = matches!(condition, Condition::Waiting { .. });
+        let is_awaited = matches!(condition, ValidatorCondition::Waiting { .. });
         assert!(is_awaited, "after {seconds} s: {condition:?}");
     }
     let condition = first(&state, at(135));
     assert!(
-        matches!(condition, Condition::Failed { .. }),
+        matches!(condition, ValidatorCondition::Failed { .. }),
         "{condition:?}"
     );
 }
@@ -457,7 +457,7 @@ fn more_reports_than_a_record_names_members_are_refused() {
     beat.votes.push(report);
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     assert!(
-        matches!(refused, Err(Refusal::Invalid { field: "votes", .. })),
+        matches!(refused, Err(CallRefusal::Invalid { field: "votes", .. })),
         "{refused:?}"
     );
 }
@@ -505,7 +505,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     let field = "proposal_faults";
     assert!(
-        matches!(refused, Err(Refusal::Invalid { field: found, .. }) if found == field),
+        matches!(refused, Err(CallRefusal::Invalid { field: found, .. }) if found == field),
         "{refused:?}"
     );
 }
@@ -535,7 +535,7 @@ fn what_seems_to_be_silent_stays_while_a_validator_runs_nobody_knows_where() {
 fn a_validator_that_has_not_registered_with_this_store_is_no_surplus() {
     let mut state = state(4);
     state.kernel.fleet.enable();
-    let record = ManagedRecord::new(4, Origin::Registry);
+    let record = ManagedRecord::new(4, InstanceOrigin::Registry);
     let label = record.label.clone();
     state.kernel.fleet.put(vec![record], &mut output());
     // An older copy of the store was put back: the instance is in the books, the node is not.

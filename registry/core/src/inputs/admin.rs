@@ -17,11 +17,11 @@ use crate::{
     types::{
         admin_call::AdminCall,
         call::CallError,
+        cluster_event::ClusterEvent,
         effect::{Moment, Outcome},
         instance::Instance,
         node::Leaving,
-        occurrence::Occurrence,
-        refusal::Refusal,
+        refusal::CallRefusal,
         rights::{Standing, ValidatorToken},
     },
 };
@@ -36,7 +36,7 @@ impl AdminInputs<'_> {
     /// Records an administrative call, before it is handled.
     pub fn record_call(&mut self, at: Moment, call: AdminCall) -> Outcome<()> {
         self.core
-            .turn(at, |_, out| out.event(&Occurrence::AdminCall(call)))
+            .turn(at, |_, out| out.event(&ClusterEvent::AdminCall(call)))
     }
 
     /// `POST /scale`: sets the desired number of validators.
@@ -144,7 +144,7 @@ impl AdminInputs<'_> {
         self.core.turn(at, |core, out| {
             let decided = match core.views().zone_check(at.now) {
                 Some(check) => requests::begin(&check, request, at.wall_ms)?,
-                None => return Err(Refusal::StillForming.into()),
+                None => return Err(CallRefusal::StillForming.into()),
             };
             Ok(core.operator(out).maintain(decided))
         })

@@ -5,11 +5,11 @@ use axolotl_common::registry_api::{ArchiveProgress, BackupSuccess, DisownRequest
 use super::Core;
 use crate::{
     features::backups,
-    kernel::{frontier, witnesses::archives::Archives},
+    kernel::{frontier, frontier_sources::archives::Archives},
     types::{
         call::CallError,
         effect::{Moment, Outcome},
-        refusal::Refusal,
+        refusal::CallRefusal,
     },
 };
 
@@ -52,7 +52,8 @@ impl BackupInputs<'_> {
         request: &DisownRequest,
     ) -> Outcome<Result<(), CallError>> {
         self.core.turn(at, |core, _| {
-            Ok(frontier::disown(&mut core.cluster.kernel, request).map_err(Refusal::Recovery)?)
+            Ok(frontier::disown(&mut core.cluster.kernel, request)
+                .map_err(CallRefusal::Recovery)?)
         })
     }
 

@@ -11,9 +11,9 @@ use crate::{
     kernel::handlers::{endorsing, proposals::Proposer},
     types::{
         call::CallError,
+        cluster_event::ClusterEvent,
         effect::{Moment, Outcome},
-        occurrence::Occurrence,
-        refusal::Refusal,
+        refusal::CallRefusal,
     },
 };
 
@@ -73,11 +73,11 @@ impl GovernanceInputs<'_> {
     fn propose_with(
         &mut self,
         at: Moment,
-        sign: impl FnOnce(&mut Proposer<'_>) -> Result<Occurrence, Refusal>,
+        sign: impl FnOnce(&mut Proposer<'_>) -> Result<ClusterEvent, CallRefusal>,
     ) -> Outcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             if !core.may_act(at.now) {
-                return Err(Refusal::ValidatorsChange.into());
+                return Err(CallRefusal::ValidatorsChange.into());
             }
 
             let decided = sign(&mut Proposer {

@@ -21,7 +21,7 @@ use crate::{
         call::{CallError, Signed},
         effect::{Moment, Outcome},
         node::Leaving,
-        refusal::Refusal,
+        refusal::CallRefusal,
     },
 };
 
@@ -99,7 +99,7 @@ impl NodeInputs<'_> {
         now: Now,
         signed: Signed,
         request: FrontierRequest,
-    ) -> Result<FrontierResponse, Refusal> {
+    ) -> Result<FrontierResponse, CallRefusal> {
         let state = &mut self.core.cluster.kernel;
         refused::show_frontier(state, &self.core.settings, now, signed, request)
     }

@@ -15,9 +15,9 @@ use crate::{
         observe::fences,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::{Moment, Outcome, Output},
-        instance::Command,
-        occurrence::Occurrence,
+        instance::RuntimeCommand,
         plan::{Action, Plan, SeatChange},
     },
 };
@@ -45,7 +45,7 @@ impl ReconcilerInputs<'_> {
             for waiting in &plan.waiting {
                 let is_repeated = previous.iter().any(|other| waiting.repeats(other));
                 if !waiting.is_passing() && !is_repeated {
-                    out.event(&Occurrence::Waiting(waiting.clone()));
+                    out.event(&ClusterEvent::Waiting(waiting.clone()));
                 }
             }
             plan
@@ -53,12 +53,12 @@ impl ReconcilerInputs<'_> {
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
-    pub fn start_action(&mut self, at: Moment, action: Action) -> Outcome<Option<Command>> {
+    pub fn start_action(&mut self, at: Moment, action: Action) -> Outcome<Option<RuntimeCommand>> {
         self.core.turn(at, |core, out| match action {
             Action::Start(label) => start_instance(core, &label, out),
             Action::Stop(label) => {
                 let fleet = &mut core.cluster.kernel.fleet;
-                fleet.order_stop(&label, out).map(Command::Stop)
+                fleet.order_stop(&label, out).map(RuntimeCommand::Stop)
             }
             Action::Remove { label, why } => {
                 if !fences::may_remove(&core.cluster.kernel, &core.recovery, &label) {
@@ -108,12 +108,12 @@ impl ReconcilerInputs<'_> {
 }
 
 /// Starts a managed node, with the release that the upgrades assign to it.
-fn start_instance(core: &mut Core, label: &NodeId, out: &mut Output) -> Option<Command> {
+fn start_instance(core: &mut Core, label: &NodeId, out: &mut Output) -> Option<RuntimeCommand> {
     let record = &core.cluster.kernel.fleet.managed().get(label)?.record;
     let release = core.cluster.upgrades.release_for(record);
 
     let mut command = core.instances(out).start(label, release);
-    if let Some(Command::Spawn(spec)) = &mut command {
+    if let Some(RuntimeCommand::Spawn(spec)) = &mut command {
         spec.release = core.cluster.upgrades.for_runtime(spec.release.as_deref());
     }
     command

@@ -14,10 +14,10 @@ use crate::{
     kernel::{handlers::inventory::Inventory, membership::disruption::Budget},
     types::{
         call::CallError,
+        cluster_event::ClusterEvent,
         disks::{DiskEvent, ShortVolume},
         effect::{Effect, Moment, Outcome},
-        instance::{Capabilities, Change, Crash, Exit, Found, Instance},
-        occurrence::Occurrence,
+        instance::{Capabilities, Crash, Exit, Instance, ListedInstance, RuntimeChange},
     },
 };
 
@@ -46,8 +46,8 @@ impl RuntimeInputs<'_> {
             let previous_code = core.runtime_fault.as_ref().map(|fault| &fault.code);
             if code != previous_code {
                 out.event(&match fault.clone() {
-                    Some(fault) => Occurrence::RuntimeFailed { fault },
-                    None => Occurrence::RuntimeReturned,
+                    Some(fault) => ClusterEvent::RuntimeFailed { fault },
+                    None => ClusterEvent::RuntimeReturned,
                 });
             }
 
@@ -83,7 +83,7 @@ impl RuntimeInputs<'_> {
     pub fn observe_instances(
         &mut self,
         at: Moment,
-        found: Vec<Found>,
+        found: Vec<ListedInstance>,
         missed: bool,
     ) -> Outcome<Result<Vec<Instance>, CallError>> {
         self.core.turn(at, |core, out| {
@@ -100,7 +100,7 @@ impl RuntimeInputs<'_> {
     }
 
     /// Handles the change of one instance.
-    pub fn instance_changed(&mut self, at: Moment, change: Change) -> Outcome<()> {
+    pub fn instance_changed(&mut self, at: Moment, change: RuntimeChange) -> Outcome<()> {
         self.core.turn(at, |core, out| {
             let since = core.sightings.since(at.now);
             core.instances(out).changed(change, since);
@@ -172,7 +172,7 @@ impl RuntimeInputs<'_> {
             mib: bytes >> 20,
         };
         self.core
-            .turn(at, |_, out| out.event(&Occurrence::Disk(event)))
+            .turn(at, |_, out| out.event(&ClusterEvent::Disk(event)))
     }
 
     /// Records the volumes that the runtime failed to expand, and logs each reason once.

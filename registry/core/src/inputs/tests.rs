@@ -27,9 +27,12 @@ use crate::{
     kernel::handlers::streams::Sent,
     types::{
         call::{CallError, Signed},
-        instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance, Origin},
+        instance::{
+            Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
+            RuntimeCommand,
+        },
         plan::{Action, SeatChange},
-        refusal::Refusal,
+        refusal::CallRefusal,
         rights::Standing,
         rules::Rules,
         stored::{StoredEpoch, WriteRefusal},
@@ -42,8 +45,8 @@ pub(crate) fn key(i: u8) -> KeyPair {
     KeyPair::from_seed(&[i; 32])
 }
 
-fn settings() -> Settings {
-    Settings {
+fn settings() -> CoreSettings {
+    CoreSettings {
         rules: Rules::for_validators(NODES.into()),
         genesis: GenesisTemplate::development(&Timing::default()),
         authority: key(99).into(),
@@ -82,7 +85,7 @@ impl<'a> Life<'a> {
         Self::start_with(disk, number, settings())
     }
 
-    fn start_with(disk: &'a mut Disk, number: u8, settings: Settings) -> Option<Self> {
+    fn start_with(disk: &'a mut Disk, number: u8, settings: CoreSettings) -> Option<Self> {
         let at = Moment {
             now: Now::ZERO,
             wall_ms: 1_000_000 * u64::from(number),
@@ -101,7 +104,7 @@ impl<'a> Life<'a> {
     }
 
     /// Lets the runtime do what the plan asks for, until it asks for nothing.
-    pub(crate) fn reconcile(&mut self, machine: &mut Vec<Found>) -> Option<()> {
+    pub(crate) fn reconcile(&mut self, machine: &mut Vec<ListedInstance>) -> Option<()> {
         let runtime = Capabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
@@ -116,7 +119,7 @@ impl<'a> Life<'a> {
                 return Some(());
             }
             for action in plan.actions {
-                let Some(Command::Spawn(spec)) =
+                let Some(RuntimeCommand::Spawn(spec)) =
                     self.input(|core, at| core.reconciler().start_action(at, action))?
                 else {
                     continue;
@@ -129,9 +132,9 @@ impl<'a> Life<'a> {
                     public_rpc_url: None,
                     machine: None,
                 };
-                machine.push(Found {
+                machine.push(ListedInstance {
                     instance: instance.clone(),
-                    origin: Origin::Registry,
+                    origin: InstanceOrigin::Registry,
                     ended: None,
                 });
                 self.input(|core, at| core.runtime().spawned(at, instance))?;
@@ -176,7 +179,7 @@ impl<'a> Life<'a> {
 fn live(
     disk: &mut Disk,
     number: u8,
-    machine: &mut Vec<Found>,
+    machine: &mut Vec<ListedInstance>,
 ) -> (bool, Option<serde_json::Value>) {
     let mut shown = None;
     let mut whole = || {
@@ -226,7 +229,7 @@ fn a_process_goes_on_from_every_prefix_of_the_writes() {
 }
 
 /// Returns the numbers of the nodes that run.
-fn running(machine: &[Found]) -> Vec<u64> {
+fn running(machine: &[ListedInstance]) -> Vec<u64> {
     let running = machine.iter().filter(|found| found.ended.is_none());
     running
         .filter_map(|found| found.instance.node.number())
@@ -283,7 +286,7 @@ fn a_node_that_ends_before_any_validator_called_is_started_again() {
     let mut life = Life::start(&mut disk, 2).unwrap();
     life.reconcile(&mut machine).unwrap();
     let Instance { node, token, .. } = machine[0].instance.clone();
-    let ended = Change::Ended {
+    let ended = RuntimeChange::Ended {
         node: node.clone(),
         token,
         exit: Exit::Crash(Crash::Unseen),
@@ -312,12 +315,12 @@ fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
     let stop = Action::Stop(node.clone());
     life.input(|core, at| core.reconciler().start_action(at, stop))
         .unwrap();
-    let ended = Change::Ended {
+    let ended = RuntimeChange::Ended {
         node: node.clone(),
         token,
         exit: Exit::Clean,
     };
-    for change in [Change::Started(found), ended] {
+    for change in [RuntimeChange::Started(found), ended] {
         life.input(|core, at| core.runtime().instance_changed(at, change))
             .unwrap();
     }
@@ -389,7 +392,7 @@ fn nodes_are_killed_on_request_on_development_chains_only() {
             stored: Stored::default(),
             left: usize::MAX,
         };
-        let settings = Settings {
+        let settings = CoreSettings {
             genesis,
             ..settings()
         };

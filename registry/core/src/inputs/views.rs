@@ -18,7 +18,7 @@ use crate::{
     },
     kernel::{
         discovery, frontier, handlers::healing, membership::disruption::Budget, observe::budget,
-        planner::permits::Brake,
+        planner::permits::Inhibitor,
     },
     types::effect::Moment,
 };
@@ -122,11 +122,11 @@ impl<'a> CoreViews<'a> {
         let runtime_down = core
             .runtime_fault
             .clone()
-            .map(|fault| Brake::RuntimeDown { fault });
+            .map(|fault| Inhibitor::RuntimeDown { fault });
         let signer_down = core
             .signing_fault
             .clone()
-            .map(|fault| Brake::SignerDown { fault });
+            .map(|fault| Inhibitor::SignerDown { fault });
         let faults = runtime_down.into_iter().chain(signer_down);
 
         let state = &core.cluster.kernel;

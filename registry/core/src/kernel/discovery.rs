@@ -14,8 +14,8 @@ use crate::{
         frontier,
         nodes::Node,
         observe::{access, candidates},
-        planner::observed::Stage,
-        state::State,
+        planner::observed::CandidateStage,
+        state::KernelState,
     },
     types::{
         node::{NodeRecord, parse_address},
@@ -28,15 +28,15 @@ use crate::{
 const AWAITED_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Whether the registry waits for this node to catch up, or to vote.
-fn is_awaited(state: &State, node: &Node) -> bool {
+fn is_awaited(state: &KernelState, node: &Node) -> bool {
     if state.membership.chain().is_none() {
         return false;
     }
     if state.membership.has_or_gets_seat(&node.record.public_key) {
         return !node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
     }
-    if state.claims.spares.contains(&node.record.label) {
-        return candidates::stage(node, Some(NodeState::Healthy)) != Stage::Ready;
+    if state.feature_requests.spares.contains(&node.record.label) {
+        return candidates::stage(node, Some(NodeState::Healthy)) != CandidateStage::Ready;
     }
     !node.record.observer && !state.fleet.surplus().contains_key(&node.record.label)
 }
@@ -56,7 +56,7 @@ fn next_heartbeat_ms(timings: &Timings, is_awaited: bool) -> u64 {
 
 /// Returns the answer to a heartbeat, or to a request for a node's health.
 pub(crate) fn health(
-    state: &State,
+    state: &KernelState,
     now: Now,
     label: &NodeId,
     counted: bool,
@@ -101,7 +101,7 @@ pub(crate) fn health(
 }
 
 /// Returns the keys of the nodes that may get a seat, report, and have not caught up.
-fn joining(state: &State, now: Now) -> Vec<PublicKey> {
+fn joining(state: &KernelState, now: Now) -> Vec<PublicKey> {
     let is_joining = |node: &&Node| {
         let is_heard = node
             .live
@@ -122,7 +122,7 @@ pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {
 }
 
 /// Returns the nodes that report, by number.
-fn heard_nodes(state: &State, now: Now) -> Vec<&Node> {
+fn heard_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
     let verdicts = state.verdicts(now);
     let mut heard: Vec<&Node> = state
         .nodes
@@ -143,7 +143,7 @@ fn heard_nodes(state: &State, now: Now) -> Vec<&Node> {
 }
 
 /// `GET /discover`.
-pub(crate) fn discover(state: &State, now: Now) -> DiscoverResponse {
+pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
     let nodes: Vec<DiscoveredNode> = heard_nodes(state, now)
         .into_iter()
         .map(|node| {
@@ -169,7 +169,7 @@ pub(crate) fn discover(state: &State, now: Now) -> DiscoverResponse {
 }
 
 /// `GET /tokens`.
-pub(crate) fn tokens_shown(state: &State) -> TokensResponse {
+pub(crate) fn tokens_shown(state: &KernelState) -> TokensResponse {
     let shown = |token: &ValidatorToken| TokenStatus {
         id: token.id.clone(),
         key: token.key,
@@ -186,7 +186,7 @@ pub(crate) fn tokens_shown(state: &State) -> TokensResponse {
 
 /// `GET /membership`.
 pub(crate) fn membership(
-    state: &State,
+    state: &KernelState,
     authority_key: PublicKey,
     recovery: Option<RecoveryStatus>,
 ) -> MembershipResponse {
@@ -208,7 +208,7 @@ pub(crate) fn membership(
 }
 
 /// Returns every registered node that no other key superseded, by number: those that may be admitted.
-pub(crate) fn peers(state: &State) -> Vec<PeerEntry> {
+pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
     let mut records: Vec<&NodeRecord> = state
         .nodes
         .all()
@@ -227,7 +227,7 @@ pub(crate) fn peers(state: &State) -> Vec<PeerEntry> {
 }
 
 /// Returns the registered keys that every peer is to refuse.
-pub(crate) fn barred(state: &State) -> Vec<PublicKey> {
+pub(crate) fn barred(state: &KernelState) -> Vec<PublicKey> {
     state
         .nodes
         .labels()
@@ -239,7 +239,7 @@ pub(crate) fn barred(state: &State) -> Vec<PublicKey> {
 
 /// Returns the addresses at which others are to dial a node. A node without the right to vote dials them: its
 /// registration may name any host and port, and every node would connect to that.
-fn dialled_at(state: &State, record: &NodeRecord) -> Vec<String> {
+fn dialled_at(state: &KernelState, record: &NodeRecord) -> Vec<String> {
     match record.instance.is_some() || state.may_validate(record) {
         true => record.multiaddrs(),
         false => Vec::new(),

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     mutant,
     types::{
-        ledger::{Ledger, Provenance},
+        recovery_state::{BallotState, StoreProvenance},
         stored::Write,
     },
 };
@@ -159,11 +159,11 @@ impl Witness {
 
     /// Returns what must be written together with that deletion. A recovery that is open in a snapshot may have signed its record
     /// since, so only a take-over may continue it.
-    pub fn suspend_recovery(&self, ledger: &Ledger) -> Option<Write> {
+    pub fn suspend_recovery(&self, ledger: &BallotState) -> Option<Write> {
         let is_doubtful = ledger.intent.is_some() && !self.trusts_lease();
         (is_doubtful && !mutant!(UnwitnessedRecoveryResumed)).then(|| {
-            Write::Ledger(Ledger {
-                provenance: Provenance::Restored,
+            Write::Ledger(BallotState {
+                provenance: StoreProvenance::Restored,
                 ..ledger.clone()
             })
         })
@@ -181,10 +181,10 @@ impl Witness {
 
 /// Returns the first write to an embedded store that has `found` writes, if a counter outside it has `witnessed` more. A lost write
 /// may have been a revocation or a signed record, so the store counts as restored.
-pub fn fence_lost_writes(ledger: &Ledger, found: u64, witnessed: u64) -> Option<Write> {
+pub fn fence_lost_writes(ledger: &BallotState, found: u64, witnessed: u64) -> Option<Write> {
     (found < witnessed && !mutant!(LostWritesIgnored)).then(|| {
-        Write::Ledger(Ledger {
-            provenance: Provenance::Restored,
+        Write::Ledger(BallotState {
+            provenance: StoreProvenance::Restored,
             lost_writes: true,
             ..ledger.clone()
         })

@@ -21,10 +21,13 @@ use self::{
 use crate::{
     Now, mutant,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Count, Effect, Output},
-        instance::{Crash, End, Ended, Exit, Found, Instance, ManagedRecord, Origin},
+        instance::{
+            Crash, EndCause, Exit, Instance, InstanceEnd, InstanceOrigin, ListedInstance,
+            ManagedRecord,
+        },
         node::NodeRecord,
-        occurrence::Occurrence,
         reason::Stop,
         rules::Rules,
         stored::{Stored, Write},
@@ -108,10 +111,10 @@ impl Fleet {
     }
 
     /// Whether an instance is older than the one on record, as that of a paused predecessor's late start is.
-    pub(crate) fn is_stale(&self, found: &Found) -> bool {
+    pub(crate) fn is_stale(&self, found: &ListedInstance) -> bool {
         let managed = self.managed.get(&found.instance.node);
         let known = managed.and_then(|managed| managed.record.instance.as_ref());
-        found.origin == Origin::Registry
+        found.origin == InstanceOrigin::Registry
             && !mutant!(StaleInstanceAdopted)
             && known.is_some_and(|known| {
                 found.instance.generation < known.generation && found.instance.token != known.token
@@ -320,13 +323,14 @@ impl Fleet {
         managed.apply(Transition::Spawned(out.at.now));
         managed.has_data = true;
         managed.backoff.started();
-        let is_first = managed.record.origin == Origin::Registry && managed.record.generation == 1;
+        let is_first =
+            managed.record.origin == InstanceOrigin::Registry && managed.record.generation == 1;
         self.update(&node, out, |record| record.instance = Some(instance));
         if is_first {
-            out.event(&Occurrence::Spawned { node, runtime });
+            out.event(&ClusterEvent::Spawned { node, runtime });
         } else {
             out.push(Effect::Count(Count::Restart));
-            out.event(&Occurrence::Restarted { node, runtime });
+            out.event(&ClusterEvent::Restarted { node, runtime });
         }
     }
 
@@ -345,7 +349,7 @@ impl Fleet {
             });
         }
         if was_stopped {
-            out.event(&Occurrence::StartedByHand { node, runtime });
+            out.event(&ClusterEvent::StartedByHand { node, runtime });
         } else if !was_running {
             tracing::info!(%node, ?runtime, "{node} is running");
         }
@@ -386,7 +390,7 @@ impl Fleet {
 
     /// Records that somebody stopped a node on purpose.
     pub(crate) fn stopped(&mut self, label: &NodeId, how: Stop, out: &mut Output) {
-        out.event(&Occurrence::Stopped {
+        out.event(&ClusterEvent::Stopped {
             node: label.clone(),
             how,
         });
@@ -407,31 +411,31 @@ impl Fleet {
         };
         let (node, at) = (label.clone(), out.at.now);
         let how = match exit {
-            _ if managed.is_stopping() => End::ByRegistry,
+            _ if managed.is_stopping() => EndCause::ByRegistry,
             // As after a crash, the node is restarted and keeps its seat meanwhile.
-            _ if is_late_stop => End::Crash(Crash::Unseen),
-            Exit::Clean => End::Stopped(Stop::ByHand),
-            Exit::Crash(how) => End::Crash(how),
+            _ if is_late_stop => EndCause::Crash(Crash::Unseen),
+            Exit::Clean => EndCause::Stopped(Stop::ByHand),
+            Exit::Crash(how) => EndCause::Crash(how),
         };
         managed.has_data = true;
-        managed.apply(Transition::Exited(Ended {
+        managed.apply(Transition::Exited(InstanceEnd {
             how: how.clone(),
             at,
         }));
         match how {
-            End::ByRegistry => out.event(&Occurrence::StoppedByRegistry { node }),
-            End::Stopped(how) => {
+            EndCause::ByRegistry => out.event(&ClusterEvent::StoppedByRegistry { node }),
+            EndCause::Stopped(how) => {
                 self.note_stop(at);
                 self.stopped(label, how, out);
             }
-            End::Crash(how) => {
+            EndCause::Crash(how) => {
                 let wait = match &how {
                     Crash::StartFailed { fault } => {
                         managed.backoff.refused(at, urgency, fault.clone())
                     }
                     _ => managed.backoff.crashed(at, urgency),
                 };
-                out.event(&Occurrence::Exited {
+                out.event(&ClusterEvent::Exited {
                     node,
                     how,
                     wait_ms: wait.as_millis() as u64,
@@ -446,7 +450,7 @@ impl Fleet {
         // A running node of a lost store is managed too, as a given one.
         let is_own = |label: &NodeId| {
             let managed = self.managed.get(label);
-            managed.is_some_and(|managed| managed.record.origin == Origin::Registry)
+            managed.is_some_and(|managed| managed.record.origin == InstanceOrigin::Registry)
         };
         let unknown = data
             .iter()

@@ -8,20 +8,23 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::{membership::chain::Chain, nodes::Node, state::State, witnesses::archives},
+    kernel::{
+        frontier_sources::archives, membership::chain::TrackedChain, nodes::Node,
+        state::KernelState,
+    },
     mutant,
-    types::{reason::Fence, refusal::Refused},
+    types::{reason::Fence, refusal::RecoveryRefusal},
 };
 
 /// Returns the position below which no recovery may continue.
-pub(crate) fn highest(state: &State) -> Option<Frontier> {
+pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     let chain = state.membership.chain()?;
     let archived = state.archives.ahead_of(chain).and_then(|end| end.frontier);
     archived.or_else(|| Some(Frontier::from(state.certified()?).on(chain.timeline())))
 }
 
 /// Returns the proofs for a node whose next block is governed by `epoch`, besides the [highest certificate](State::certified).
-pub fn proofs_for(state: &State, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
+pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
     let mut proofs = FrontierProofs::default();
     let Some(chain) = state.membership.chain() else {
         return proofs;
@@ -54,7 +57,7 @@ pub fn proofs_for(state: &State, key: &PublicKey, epoch: Epoch) -> FrontierProof
 
 /// Whether a validator that starts in `epoch` must not vote, although it could verify no proof: the archive has a later epoch, or the
 /// chain was restarted without it.
-pub fn holds(state: &State, epoch: Epoch) -> bool {
+pub fn holds(state: &KernelState, epoch: Epoch) -> bool {
     state.membership.chain().is_some_and(|chain| {
         state
             .archives
@@ -66,12 +69,12 @@ pub fn holds(state: &State, epoch: Epoch) -> bool {
 
 /// Whether a validator that was held at its start stays held. A restarted registry must not release
 /// it before it has read the archive again.
-pub(crate) fn keeps_holding(state: &State, epoch: Epoch) -> bool {
+pub(crate) fn keeps_holding(state: &KernelState, epoch: Epoch) -> bool {
     let awaits_archive = state.archives.is_unread() && !mutant!(ReleasedBeforeArchive);
     awaits_archive || holds(state, epoch)
 }
 
-fn beats(state: &State) -> impl Iterator<Item = (&Node, &Heartbeat)> {
+fn beats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbeat)> {
     state
         .nodes
         .all()
@@ -81,7 +84,7 @@ fn beats(state: &State) -> impl Iterator<Item = (&Node, &Heartbeat)> {
 
 /// Returns an archive whose epoch no node of this site is known to have reached. The store alone does not decide: one that was restored
 /// from an older backup is behind the archive too, and catches up from the validators.
-pub(crate) fn unreached_archive(state: &State) -> Option<&ArchiveEnd> {
+pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
     let chain = state.membership.chain()?;
     let end = state.archives.ahead_of(chain)?;
 
@@ -97,7 +100,7 @@ pub(crate) fn unreached_archive(state: &State) -> Option<&ArchiveEnd> {
 /// Whether a quorum still votes on a timeline that the archive has left. One node of the later
 /// timeline that calls this registry must not end the alarm then: the old validators acknowledge
 /// transactions, and nothing else shows that a restore would drop them.
-fn continues_old_timeline(state: &State, chain: &Chain, end: &ArchiveEnd) -> bool {
+fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, end: &ArchiveEnd) -> bool {
     let archived_timeline = end.frontier.and_then(|archived| archived.timeline);
     if archived_timeline <= Some(chain.timeline()) {
         return false;
@@ -119,7 +122,7 @@ fn continues_old_timeline(state: &State, chain: &Chain, end: &ArchiveEnd) -> boo
 }
 
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
-pub(crate) fn fence(state: &State, now: Now) -> Option<Fence> {
+pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
     if let Some(height) = state.archives.fork() {
         return Some(Fence::Forked {
             height,
@@ -146,7 +149,7 @@ pub(crate) fn fence(state: &State, now: Now) -> Option<Fence> {
 }
 
 /// Whether gateways must leave a node out. One that only lags still serves what it has.
-pub(crate) fn is_quarantined(state: &State, node: &Node) -> bool {
+pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
     let Some((chain, (_, beat))) = state.membership.chain().zip(node.live.beat.as_ref()) else {
         return false;
     };
@@ -164,16 +167,19 @@ pub(crate) fn is_quarantined(state: &State, node: &Node) -> bool {
 
 /// Handles `POST /backup/disown`. It gives up final blocks, and so takes the approval of the people
 /// who approve a forced record.
-pub(crate) fn disown(state: &mut State, request: &DisownRequest) -> Result<(), Refused> {
+pub(crate) fn disown(
+    state: &mut KernelState,
+    request: &DisownRequest,
+) -> Result<(), RecoveryRefusal> {
     let (chain, timeline) = (
-        state.membership.chain().ok_or(Refused::NoChain)?,
+        state.membership.chain().ok_or(RecoveryRefusal::NoChain)?,
         request.timeline,
     );
     let later = unreached_archive(state)
         .and_then(|end| end.frontier?.timeline)
         .filter(|later| *later > chain.timeline());
     if later != Some(timeline) {
-        return Err(Refused::NoLaterTimeline { timeline });
+        return Err(RecoveryRefusal::NoLaterTimeline { timeline });
     }
     if !chain.authorities().accepts_disown(
         &chain.document.chain(),
@@ -181,7 +187,7 @@ pub(crate) fn disown(state: &mut State, request: &DisownRequest) -> Result<(), R
         timeline,
         &request.approvals,
     ) {
-        return Err(Refused::NotApproved {
+        return Err(RecoveryRefusal::NotApproved {
             epoch: chain.validators.epoch(),
             timeline: Some(timeline),
         });

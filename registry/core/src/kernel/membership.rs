@@ -20,15 +20,15 @@ use axolotl_common::{
 };
 
 use self::{
-    chain::{Chain, ChainReport, EpochNews},
-    proposals::Proposal,
+    chain::{ChainReport, EpochNews, TrackedChain},
+    proposals::TrackedProposal,
     succession::Succession,
 };
 use crate::{
     Now,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
-        occurrence::Occurrence,
         rules::Rules,
         stored::{Stored, StoredEpoch, StoredGenesis, StoredTarget, Write},
     },
@@ -41,7 +41,7 @@ const SIGNATURE_TIMEOUT: Now = Now::from_secs(30);
 /// The chain and its validator set. Every change is persisted as it is applied.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    chain: Option<Chain>,
+    chain: Option<TrackedChain>,
     foreign: Option<Hash>,
     is_foreign_stored: bool,
     target: usize,
@@ -53,7 +53,7 @@ impl Membership {
     pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Result<Self, GenesisError> {
         let mut chain = None;
         if let Some(genesis) = &stored.genesis {
-            let chain = chain.insert(Chain::new(genesis.read()?, genesis.record.clone()));
+            let chain = chain.insert(TrackedChain::new(genesis.read()?, genesis.record.clone()));
             for record in stored.records.values() {
                 chain.add(record.clone());
             }
@@ -79,7 +79,7 @@ impl Membership {
     }
 
     /// Returns the chain, once its genesis is formed.
-    pub fn chain(&self) -> Option<&Chain> {
+    pub fn chain(&self) -> Option<&TrackedChain> {
         self.chain.as_ref()
     }
 
@@ -149,7 +149,7 @@ impl Membership {
         }
         if self.foreign.is_none() {
             self.foreign = Some(genesis);
-            out.event(&Occurrence::StoreLost {
+            out.event(&ClusterEvent::StoreLost {
                 peer_id: key.peer_id(),
                 genesis,
             });
@@ -168,14 +168,15 @@ impl Membership {
             hash: (!document.has_alloc()).then(|| document.hash()),
             record: record.clone(),
         })));
-        self.chain = Some(Chain::new(document, record));
+        self.chain = Some(TrackedChain::new(document, record));
     }
 
     /// Stores a record that is not in force yet.
     pub(crate) fn add(&mut self, signed: SignedRecord, source: Source, out: &mut Output) {
         let Some(chain) = &mut self.chain else { return };
         let in_force = chain.validators.epoch();
-        let pending = |chain: &Chain| chain.pending.as_ref().map(|signed| signed.record.number);
+        let pending =
+            |chain: &TrackedChain| chain.pending.as_ref().map(|signed| signed.record.number);
         match source {
             Source::Reported
                 if pending(chain).max(Some(in_force)) >= Some(signed.record.number) => {}
@@ -235,7 +236,7 @@ impl Membership {
                 in_force: chain.validators.epoch(),
                 pending: None,
             }));
-            out.event(&Occurrence::EpochVoid { epoch: number });
+            out.event(&ClusterEvent::EpochVoid { epoch: number });
         } else {
             chain.pending_since = out.at.now;
             chain.pending = Some(signed);
@@ -247,7 +248,7 @@ impl Membership {
     /// Stores the valid approvals that a proposal lacks, so that they outlast a restart of all nodes.
     pub(crate) fn add_approvals(&mut self, epoch: Epoch, offered: &[Approval], out: &mut Output) {
         let Some(chain) = &mut self.chain else { return };
-        let Some(Proposal { signed, old, .. }) = chain.proposal(epoch) else {
+        let Some(TrackedProposal { signed, old, .. }) = chain.proposal(epoch) else {
             return;
         };
         let news = chain
@@ -294,7 +295,7 @@ impl Membership {
                 chain.pending = None;
                 out.push(Effect::NotifyStreams);
                 out.push(Effect::Replan);
-                out.event(&Occurrence::EpochVoid { epoch });
+                out.event(&ClusterEvent::EpochVoid { epoch });
             }
         }
         true
@@ -343,12 +344,12 @@ pub(crate) enum Source {
 }
 
 /// Puts an epoch into force that is durable.
-fn enter(chain: &mut Chain, epoch: Epoch, out: &mut Output) {
+fn enter(chain: &mut TrackedChain, epoch: Epoch, out: &mut Output) {
     chain.enter(epoch);
     let set = &chain.validators;
     out.push(Effect::NotifyStreams);
     out.push(Effect::Replan);
-    out.event(&Occurrence::EpochInForce {
+    out.event(&ClusterEvent::EpochInForce {
         epoch,
         validators: set
             .members()

@@ -8,16 +8,17 @@
 //! | How is a lost quorum recovered? | [`recovery`] |
 //! | Who is an old copy? | [`frontier`] |
 //! | What signs records? | `handlers::{records, healing, proposals, registrar}`, through [`settings`] |
-//! | What do features ask of the planner? | `claims` |
+//! | What do features ask of the planner? | `feature_requests` |
 //!
 //! A module imports only those that follow it here: `handlers` change the state for an input; `discovery` answers nodes; `observe`
 //! derives the inputs of [`planner`] and [`recovery`]; [`state`] holds the parts, each with private fields.
 
-pub(crate) mod claims;
 pub(crate) mod discovery;
 pub mod failover;
+pub(crate) mod feature_requests;
 pub mod fleet;
 pub mod frontier;
+pub(crate) mod frontier_sources;
 pub(crate) mod handlers;
 pub mod membership;
 pub mod nodes;
@@ -29,4 +30,3 @@ pub(crate) mod refused_validators;
 pub mod settings;
 pub(crate) mod signatures;
 pub mod state;
-pub(crate) mod witnesses;

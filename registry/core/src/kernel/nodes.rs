@@ -21,7 +21,7 @@ use crate::{
         effect::{Effect, Moment, Output},
         node::NodeRecord,
         rate::{Bucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
-        refusal::Refusal,
+        refusal::CallRefusal,
         stored::Write,
     },
 };
@@ -200,13 +200,13 @@ impl Nodes {
     /// incarnation.
     ///
     /// # Errors
-    /// [`Refusal::Replay`] or [`Refusal::TooMany`].
-    pub fn count(&mut self, now: Now, key: &PublicKey, counter: u64) -> Result<(), Refusal> {
+    /// [`CallRefusal::Replay`] or [`CallRefusal::TooMany`].
+    pub fn count(&mut self, now: Now, key: &PublicKey, counter: u64) -> Result<(), CallRefusal> {
         let Some(node) = self.by_key_mut(key) else {
             return self.count_unknown(now, false);
         };
         if counter <= node.live.counter {
-            return Err(Refusal::Replay {
+            return Err(CallRefusal::Replay {
                 what: "counter",
                 got: counter,
                 last: node.live.counter,
@@ -216,7 +216,7 @@ impl Nodes {
         if node.live.bucket.take(now) {
             Ok(())
         } else {
-            Err(Refusal::TooMany)
+            Err(CallRefusal::TooMany)
         }
     }
 
@@ -224,31 +224,31 @@ impl Nodes {
     /// of an instance.
     ///
     /// # Errors
-    /// [`Refusal::TooMany`].
-    pub fn count_unknown(&mut self, now: Now, is_own: bool) -> Result<(), Refusal> {
+    /// [`CallRefusal::TooMany`].
+    pub fn count_unknown(&mut self, now: Now, is_own: bool) -> Result<(), CallRefusal> {
         let bucket = match is_own {
             true => &mut self.instances,
             false => &mut self.unknown,
         };
-        bucket.take(now).then_some(()).ok_or(Refusal::TooMany)
+        bucket.take(now).then_some(()).ok_or(CallRefusal::TooMany)
     }
 
     /// Whether `key` may act for `label`.
     ///
     /// # Errors
     /// When the key is unknown, or its label is another.
-    pub fn speaks_for(&self, key: &PublicKey, label: &NodeId) -> Result<&Node, Refusal> {
+    pub fn speaks_for(&self, key: &PublicKey, label: &NodeId) -> Result<&Node, CallRefusal> {
         match self.by_key(key) {
             Some(node) if node.record.label == *label => Ok(node),
-            Some(node) => Err(Refusal::NotYours {
+            Some(node) => Err(CallRefusal::NotYours {
                 claimed: label.clone(),
                 known_as: Some(node.record.label.clone()),
             }),
-            None if self.nodes.contains_key(label) => Err(Refusal::NotYours {
+            None if self.nodes.contains_key(label) => Err(CallRefusal::NotYours {
                 claimed: label.clone(),
                 known_as: None,
             }),
-            None => Err(Refusal::UnknownKey),
+            None => Err(CallRefusal::UnknownKey),
         }
     }
 

@@ -47,23 +47,24 @@ use std::cmp::Reverse;
 use axolotl_common::{Member, NodeId};
 
 use self::{
-    desired::{Desired, Wish},
+    desired::{Desired, DesiredState},
     observed::{
-        Candidate, Condition, Forming, NEWS_GRACE, Observed, Place, SURPLUS_GRACE, Seat, Stage,
+        Candidate, CandidateStage, GenesisFormation, NEWS_GRACE, Observed, ObservedInstance,
+        SURPLUS_GRACE, Seat, ValidatorCondition,
     },
-    permits::{Brake, Operation, Permits},
+    permits::{Inhibitor, Operation, Permits},
     placement::Occupancy,
 };
 use crate::{
     Now, mutant,
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
         reason::{Reason, Removal},
     },
 };
 
-/// Interval at which a brake without a timer is checked again.
+/// Interval at which an inhibitor without a timer is checked again.
 const BRAKE_INTERVAL: Now = Now::from_secs(1);
 
 /// Desired and observed state at one time.
@@ -92,13 +93,14 @@ impl View<'_> {
 
     /// Returns whether an operation is permitted. If not, schedules the next plan for when it may be.
     pub(crate) fn may(self, operation: Operation, plan: &mut Plan) -> bool {
-        let Some(brake) = self.permits.refusal(operation) else {
+        let Some(inhibitor) = self.permits.refusal(operation) else {
             return true;
         };
-        if brake.is_passing() || brake.until().is_some() {
-            plan.look_at(brake.until().unwrap_or(self.now + BRAKE_INTERVAL));
+        if inhibitor.is_passing() || inhibitor.until().is_some() {
+            plan.look_at(inhibitor.until().unwrap_or(self.now + BRAKE_INTERVAL));
         }
-        if matches!(brake, Brake::SpawnPause { .. }) && !plan.waiting.contains(&Waiting::SpawnPause)
+        if matches!(inhibitor, Inhibitor::SpawnPause { .. })
+            && !plan.waiting.contains(&Waiting::SpawnPause)
         {
             plan.waiting.push(Waiting::SpawnPause);
         }
@@ -107,7 +109,7 @@ impl View<'_> {
 }
 
 /// Starts the nodes of a genesis.
-pub(crate) fn form(view: View<'_>, forming: &Forming, plan: &mut Plan) {
+pub(crate) fn form(view: View<'_>, forming: &GenesisFormation, plan: &mut Plan) {
     if view.observed.runs_nodes && view.now < forming.not_before {
         plan.look_at(forming.not_before);
     } else if view.observed.runs_nodes {
@@ -121,8 +123,8 @@ pub(crate) fn form(view: View<'_>, forming: &Forming, plan: &mut Plan) {
 
 /// Restarts what is down or hung, stops what has left, and changes the validators.
 pub(crate) fn heal(view: View<'_>, plan: &mut Plan) {
-    for brake in view.permits.brakes() {
-        if let Brake::Contact { have, needed } = *brake {
+    for inhibitor in view.permits.inhibitors() {
+        if let Inhibitor::Contact { have, needed } = *inhibitor {
             plan.waiting.push(Waiting::Contact { have, needed });
         }
     }
@@ -138,7 +140,7 @@ pub(crate) fn heal(view: View<'_>, plan: &mut Plan) {
 }
 
 pub(crate) fn shut_down(observed: &Observed, plan: &mut Plan) {
-    let mut running: Vec<&Place> = observed
+    let mut running: Vec<&ObservedInstance> = observed
         .places
         .iter()
         .filter(|place| place.running)
@@ -153,14 +155,14 @@ pub(crate) fn shut_down(observed: &Observed, plan: &mut Plan) {
 /// Starts instances that should run and do not, as soon as their back-off is over.
 pub(crate) fn start_down(view: View<'_>, plan: &mut Plan) {
     let View { observed, now, .. } = view;
-    let start = |place: &Place| {
+    let start = |place: &ObservedInstance| {
         if place.has_data {
             Operation::Restart
         } else {
             Operation::Create
         }
     };
-    let mut down: Vec<&Place> = observed
+    let mut down: Vec<&ObservedInstance> = observed
         .places
         .iter()
         .filter(|place| is_down(view.desired, place) && place.useless.is_none())
@@ -189,7 +191,9 @@ pub(crate) fn start_down(view: View<'_>, plan: &mut Plan) {
 fn restart_hung(view: View<'_>, plan: &mut Plan) {
     let places = view.observed.places.iter();
     for place in places.filter(|place| {
-        place.running && place.useless.is_none() && view.desired.of(&place.label) == Wish::Run
+        place.running
+            && place.useless.is_none()
+            && view.desired.of(&place.label) == DesiredState::Run
     }) {
         match place
             .hung_since
@@ -203,14 +207,14 @@ fn restart_hung(view: View<'_>, plan: &mut Plan) {
 }
 
 /// Whether an instance should run and does not.
-fn is_down(desired: &Desired, place: &Place) -> bool {
-    desired.of(&place.label) == Wish::Run && !place.absent && !place.running
+fn is_down(desired: &Desired, place: &ObservedInstance) -> bool {
+    desired.of(&place.label) == DesiredState::Run && !place.absent && !place.running
 }
 
 /// Whether this node is in a crash loop, and another one has taken its seat. If a registry made the node, it
 /// is removed in the end.
-fn replaced(place: &Place) -> bool {
-    place.origin == Origin::Given && place.loops && !place.member
+fn replaced(place: &ObservedInstance) -> bool {
+    place.origin == InstanceOrigin::Given && place.loops && !place.member
 }
 
 /// Returns the seats to be given to other nodes: failed ones first, those that are gone before those that may still
@@ -219,7 +223,7 @@ pub(crate) fn victims(observed: &Observed) -> Vec<&Seat> {
     let seats = observed.seats.iter();
     let mut victims: Vec<&Seat> = seats.filter(|seat| is_victim(seat)).collect();
     victims.sort_by_key(|seat| match seat.condition {
-        Condition::Failed { since, votes, .. } => (false, votes, since, seat.number),
+        ValidatorCondition::Failed { since, votes, .. } => (false, votes, since, seat.number),
         _ => (true, false, Now::ZERO, seat.number),
     });
     victims
@@ -229,14 +233,14 @@ pub(crate) fn victims(observed: &Observed) -> Vec<&Seat> {
 pub(crate) fn is_victim(seat: &Seat) -> bool {
     matches!(
         seat.condition,
-        Condition::Failed { .. } | Condition::Leaving { .. }
+        ValidatorCondition::Failed { .. } | ValidatorCondition::Leaving { .. }
     )
 }
 
 /// Returns how many validators have their seat and are being started again.
 fn restarting(desired: &Desired, observed: &Observed) -> usize {
     let is_restarted = |seat: &&Seat| {
-        let runs_it = |place: &&Place| seat.instance.as_ref() == Some(&place.label);
+        let runs_it = |place: &&ObservedInstance| seat.instance.as_ref() == Some(&place.label);
         let place = observed.places.iter().find(runs_it);
         !is_victim(seat) && place.is_some_and(|place| is_down(desired, place))
     };
@@ -251,7 +255,7 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         ..
     } = view;
     for seat in &observed.seats {
-        if let Condition::Waiting { why, until } = &seat.condition {
+        if let ValidatorCondition::Waiting { why, until } = &seat.condition {
             plan.waiting.push(Waiting::Validator {
                 node: seat.member.node_id.clone(),
                 why: why.clone(),
@@ -269,7 +273,7 @@ fn membership(view: View<'_>, plan: &mut Plan) {
     for seat in &victims {
         let node = seat.member.node_id.clone();
         plan.waiting.push(match &seat.condition {
-            Condition::Failed { why, .. } => Waiting::Replacement {
+            ValidatorCondition::Failed { why, .. } => Waiting::Replacement {
                 node,
                 why: why.clone(),
             },
@@ -322,13 +326,13 @@ fn membership(view: View<'_>, plan: &mut Plan) {
 /// Whether the failure of a validator is no sign of the registry's own isolation.
 fn is_confirmed(observed: &Observed, seat: &Seat) -> bool {
     match seat.condition {
-        Condition::Failed { since, .. } => observed.is_confirmed(since),
+        ValidatorCondition::Failed { since, .. } => observed.is_confirmed(since),
         _ => true,
     }
 }
 
 pub(crate) fn failed(seat: &Seat) -> bool {
-    matches!(seat.condition, Condition::Failed { .. })
+    matches!(seat.condition, ValidatorCondition::Failed { .. })
 }
 
 /// Whether the operator is shutting the cluster down node by node.
@@ -338,7 +342,8 @@ fn all_stopped(
     }: View<'_>,
 ) -> bool {
     let of_seat = |seat: &Seat| seat.running == Some(false) && failed(seat);
-    let stopped = |place: &Place| desired.of(&place.label) != Wish::Run || place.absent;
+    let stopped =
+        |place: &ObservedInstance| desired.of(&place.label) != DesiredState::Run || place.absent;
     let seats_down = observed.seats.iter().all(of_seat);
     let mut members = observed.places.iter().filter(|place| place.member);
     seats_down && !observed.seats.is_empty() && members.all(stopped)
@@ -354,7 +359,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
         false => observed.candidates.len(),
     };
     for candidate in observed.candidates.iter().take(needed) {
-        if let Stage::Coming(why) = &candidate.stage {
+        if let CandidateStage::Coming(why) = &candidate.stage {
             plan.waiting.push(Waiting::Candidate {
                 node: candidate.label.clone(),
                 why: why.clone(),
@@ -390,11 +395,11 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
             Some(seat) => {
                 let node = seat.member.node_id.clone();
                 match &seat.condition {
-                    Condition::Failed { .. } if !is_confirmed(observed, seat) => {
+                    ValidatorCondition::Failed { .. } if !is_confirmed(observed, seat) => {
                         plan.waiting.push(Waiting::Confirmation { node });
                         continue;
                     }
-                    Condition::Failed { why, .. } => Need::Failed {
+                    ValidatorCondition::Failed { why, .. } => Need::Failed {
                         node,
                         why: why.clone(),
                     },
@@ -489,8 +494,8 @@ pub(crate) fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> 
 
 pub(crate) fn ready_member(candidate: &Candidate) -> Option<&Member> {
     match candidate.stage {
-        Stage::Ready => candidate.member.as_ref(),
-        Stage::Coming(_) => None,
+        CandidateStage::Ready => candidate.member.as_ref(),
+        CandidateStage::Coming(_) => None,
     }
 }
 
@@ -565,17 +570,19 @@ pub(crate) fn remove_useless(view: View<'_>, plan: &mut Plan) {
     let View {
         desired, observed, ..
     } = view;
-    let made = |place: &&Place| place.origin == Origin::Registry || mutant!(GivenRemoved);
-    let serves = |place: &&Place| observed.serving.contains(&place.label);
+    let made = |place: &&ObservedInstance| {
+        place.origin == InstanceOrigin::Registry || mutant!(GivenRemoved)
+    };
+    let serves = |place: &&ObservedInstance| observed.serving.contains(&place.label);
     let places = observed.places.iter().filter(made);
     let reserved = observed.cordon.as_ref();
     for place in places.filter(|place| !serves(place)) {
         let why = match (desired.of(&place.label), place.useless) {
-            (Wish::Removed(why), _) => why,
+            (DesiredState::Removed(why), _) => why,
             _ if reserved.is_some_and(|hold| hold.instances.contains(&place.label)) => continue,
             _ if !view.may(Operation::RemoveFailed, plan) => continue,
             (_, Some(why)) => why,
-            (Wish::Stopped(stop), None) if !place.member && observed.pending.is_none() => {
+            (DesiredState::Stopped(stop), None) if !place.member && observed.pending.is_none() => {
                 Removal::Stopped(stop)
             }
             _ => continue,
@@ -592,7 +599,7 @@ pub(crate) fn remove_surplus(view: View<'_>, plan: &mut Plan) {
         return;
     }
     for candidate in &observed.candidates {
-        let Some((label, Origin::Registry)) = &candidate.instance else {
+        let Some((label, InstanceOrigin::Registry)) = &candidate.instance else {
             continue;
         };
         let Some(since) = candidate
@@ -630,7 +637,7 @@ fn is_called(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
 /// in the order in which candidates are used. A validator that is being started again may need one yet.
 pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
     // A restarted registry takes longer to declare a validator failed than to remove its successor.
-    let is_unheard = |seat: &&Seat| matches!(&seat.condition, Condition::Waiting { why, .. } if *why == Reason::NotHeardYet);
+    let is_unheard = |seat: &&Seat| matches!(&seat.condition, ValidatorCondition::Waiting { why, .. } if *why == Reason::NotHeardYet);
     let unheard = observed.seats.iter().filter(is_unheard).count();
 
     let victims = victims(observed).len() + restarting(desired, observed) + unheard;

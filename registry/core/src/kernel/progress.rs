@@ -9,7 +9,7 @@ use axolotl_common::{
 
 use crate::{
     Now, mutant,
-    types::{effect::Output, logged::LoggedEvent, occurrence::Occurrence},
+    types::{cluster_event::ClusterEvent, effect::Output, logged::LoggedEvent},
 };
 
 /// The registry plans at least every ten seconds. During a longer gap it was paused, and could not hear of blocks.
@@ -101,12 +101,12 @@ impl ChainProgress {
             let Halt {
                 height, seconds, ..
             } = *halt;
-            out.event(&Occurrence::BlocksStopped {
+            out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
                 height,
                 seconds,
             });
-            out.event(&Occurrence::BlocksResumed {
+            out.event(&ClusterEvent::BlocksResumed {
                 height: self.height,
                 seconds,
             });
@@ -137,7 +137,7 @@ impl ChainProgress {
             // A node that returns may report a block from before the halt.
             if self.is_halted && seen.decided.is_some_and(|age| age < seen.limit) {
                 (self.is_halted, self.logged) = (false, Some(seen.head));
-                out.event(&Occurrence::BlocksResumed {
+                out.event(&ClusterEvent::BlocksResumed {
                     height: seen.head,
                     seconds: self.age.as_secs(),
                 });
@@ -148,7 +148,7 @@ impl ChainProgress {
         }
         if !self.is_halted && self.age >= seen.limit {
             self.is_halted = true;
-            out.event(&Occurrence::BlocksStopped {
+            out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
                 height: self.height,
                 seconds: self.age.as_secs(),

@@ -9,7 +9,7 @@ use crate::types::rules::Rules;
 
 /// Settings that do not change while the process runs.
 #[derive(Debug)]
-pub struct Settings {
+pub struct CoreSettings {
     /// Settings of the rules.
     pub rules: Rules,
     /// What a genesis formed here is made from.
@@ -20,7 +20,7 @@ pub struct Settings {
     pub appointment: Option<Box<Appointment>>,
 }
 
-impl Settings {
+impl CoreSettings {
     /// Signs the notice that a process is refused or held.
     pub(crate) fn refusal_proof(&self, notice: &[u8]) -> Box<RefusalProof> {
         Box::new(RefusalProof {

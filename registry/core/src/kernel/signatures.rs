@@ -7,13 +7,15 @@ use axolotl_common::{
     short_form::{Form, SHORT_FORM_VERSION},
 };
 
-use super::{discovery, membership::chain::Chain, settings::Settings, state::State};
+use super::{
+    discovery, membership::chain::TrackedChain, settings::CoreSettings, state::KernelState,
+};
 
 /// Returns the form of the directives to a node.
 ///
 /// A signer that refuses a long list of peers blocks the directives behind it. So the form is short as soon as anything shows that
 /// the chain has it or is about to: otherwise neither the adopting record could be sent, nor a new store learn of it.
-pub(crate) fn directive_form(state: &State, settings: &Settings, to: &PublicKey) -> Form {
+pub(crate) fn directive_form(state: &KernelState, settings: &CoreSettings, to: &PublicKey) -> Form {
     let Some(node) = state.nodes.by_key(to) else {
         return Form::Long;
     };
@@ -22,7 +24,7 @@ pub(crate) fn directive_form(state: &State, settings: &Settings, to: &PublicKey)
         .beat
         .as_ref()
         .and_then(|(_, beat)| beat.params.as_ref());
-    let has_or_gets = |chain: &Chain| {
+    let has_or_gets = |chain: &TrackedChain| {
         let pending = chain.pending.as_ref();
         chain.signs_short() || pending.is_some_and(|signed| signed.record.adopts_short_form())
     };
@@ -33,7 +35,7 @@ pub(crate) fn directive_form(state: &State, settings: &Settings, to: &PublicKey)
 }
 
 /// Returns the size of the longest message that healing may need signed; `None` if every message is short.
-pub(crate) fn longest_message(state: &State) -> Option<usize> {
+pub(crate) fn longest_message(state: &KernelState) -> Option<usize> {
     let chain = state.membership.chain();
     let validators = chain.filter(|chain| !chain.signs_short())?.validators.len();
     let peers = Directive::Peers {

@@ -11,26 +11,26 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::{
-        claims::Claims,
+        feature_requests::FeatureRequests,
         fleet::{Fleet, lifecycle::Managed},
-        membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
+        frontier_sources::{archives::Archives, certificates::Certificates},
+        membership::{Membership, chain::TrackedChain, conduct::Conduct, disruption::Disruption},
         nodes::{
             Node, Nodes,
-            liveness::{self, Facts, RuntimeFact, Verdicts},
+            liveness::{self, LivenessEvidence, RuntimeFact, Verdicts},
             tokens::Tokens,
         },
         progress::ChainProgress,
         refused_validators::RefusedValidators,
-        witnesses::{archives::Archives, certificates::Certificates},
     },
     mutant,
     types::{
         endorsements::Endorsements,
-        instance::Origin,
-        ledger::Provenance,
+        instance::InstanceOrigin,
         node::{Leaving, NodeRecord},
         plan::Recovering,
         reason::{Fence, Reason, Stop},
+        recovery_state::StoreProvenance,
         rights::Standing,
         rules::Rules,
         stored::Stored,
@@ -39,7 +39,7 @@ use crate::{
 
 /// The kernel's state. Each part keeps its fields private, and persists its own changes.
 #[derive(Clone, Debug)]
-pub struct State {
+pub struct KernelState {
     /// Registered nodes.
     pub nodes: Nodes,
     /// Tokens that admit nodes.
@@ -53,7 +53,7 @@ pub struct State {
     /// Settings.
     pub rules: Rules,
     /// What the features ask for.
-    pub(crate) claims: Claims,
+    pub(crate) feature_requests: FeatureRequests,
     pub(crate) disruption: Disruption,
     pub(crate) certificates: Certificates,
     pub(crate) archives: Archives,
@@ -66,12 +66,12 @@ pub struct State {
     pub(crate) generation: u64,
     /// The recovery under way.
     pub(crate) recovering: Option<Recovering>,
-    pub(crate) provenance: Provenance,
+    pub(crate) provenance: StoreProvenance,
     /// Until when this start holds the lease, where one is needed.
     pub(crate) leased_until: Now,
 }
 
-impl State {
+impl KernelState {
     /// Returns the state of a process that starts on this store at this wall-clock time.
     pub(crate) fn restored(
         stored: Stored,
@@ -92,7 +92,7 @@ impl State {
             founders: Vec::new(),
             generation: 0,
             rules: rules.clone(),
-            claims: Claims::default(),
+            feature_requests: FeatureRequests::default(),
             disruption: Disruption::default(),
             recovering: None,
             provenance: stored.ledger.provenance,
@@ -172,7 +172,7 @@ impl State {
 
     /// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
     /// than may lie.
-    pub(crate) fn params(&self, chain: &Chain) -> ParamsSchedule {
+    pub(crate) fn params(&self, chain: &TrackedChain) -> ParamsSchedule {
         if chain.has_all_records {
             return chain.params;
         }
@@ -191,7 +191,7 @@ impl State {
     }
 
     /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
-    pub(crate) fn params_version(&self, chain: &Chain) -> u32 {
+    pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
         let params = self.params(chain);
         let reported = (params != chain.params)
             .then(|| params.in_force.version().max(params.newest().version()));
@@ -206,7 +206,7 @@ impl State {
         let members = chain.flat_map(|chain| chain.validators.members());
         let mut nodes = members.filter_map(|member| self.nodes.by_key(&member.public_key));
         let versions = &record.versions;
-        let knows_rules = |chain: &Chain| {
+        let knows_rules = |chain: &TrackedChain| {
             chain.newest_fork() <= versions.fork
                 && self.params_version(chain) <= versions.params
                 && chain.ownerships().all(|owned| versions.follows(owned))
@@ -326,7 +326,7 @@ impl State {
         !self.membership.has_or_gets_seat(&record.public_key)
             && match self.fleet.managed_of(record) {
                 // The registry's own nodes are forgotten when their removal is complete.
-                Some(managed) => is_removed && managed.record.origin == Origin::Given,
+                Some(managed) => is_removed && managed.record.origin == InstanceOrigin::Given,
                 None => {
                     is_removed
                         || self.has_lost_admission(record)
@@ -377,7 +377,7 @@ impl State {
 
     /// Whether the cordon of its zone excuses a node's absence.
     pub(crate) fn is_cordoned(&self, label: &NodeId) -> bool {
-        self.claims
+        self.feature_requests
             .cordon
             .as_ref()
             .is_some_and(|one| one.nodes.contains(label))
@@ -393,7 +393,7 @@ impl State {
         let until = self
             .fleet
             .managed_of(record)
-            .and_then(|managed| self.claims.excused_until(&managed.record.label));
+            .and_then(|managed| self.feature_requests.excused_until(&managed.record.label));
         until.is_some_and(|until| now < until)
     }
 
@@ -401,7 +401,7 @@ impl State {
     /// so appear in no status, metric or alert.
     pub fn verdicts(&self, now: Now) -> Verdicts {
         let reached = self.reached(now);
-        let judge = |facts: &Facts| {
+        let judge = |facts: &LivenessEvidence| {
             liveness::judge(
                 facts,
                 now,
@@ -411,7 +411,7 @@ impl State {
         };
         let mut verdicts = BTreeMap::new();
         for (label, node) in self.nodes.all() {
-            let facts = Facts {
+            let facts = LivenessEvidence {
                 superseded: node.record.superseded_by.clone(),
                 runtime: self.runtime_fact(&node.record),
                 heard: node.live.heard,
@@ -433,7 +433,7 @@ impl State {
         }
         for (label, managed) in self.fleet.managed() {
             if self.nodes.node_run_by(label).is_none() && !self.nodes.all().contains_key(label) {
-                let facts = Facts {
+                let facts = LivenessEvidence {
                     superseded: None,
                     runtime: managed.fact(),
                     heard: None,
@@ -455,7 +455,7 @@ impl State {
             Some(chain) if !chain.validators.contains(&record.public_key) => {
                 let level = |node: &Node| node.live.caught_up_since.is_some();
                 let is_idle = self.fleet.surplus().contains_key(&record.label)
-                    || self.claims.spares.contains(&record.label)
+                    || self.feature_requests.spares.contains(&record.label)
                     || (self.is_cordoned(&record.label) && self.may_validate(record))
                     || self.is_endorsed(&record.as_member());
                 if is_idle && self.nodes.all().get(&record.label).is_some_and(level) {

@@ -19,13 +19,13 @@ use crate::{
     kernel::{
         fleet::STOP_GRACE,
         planner::{
-            observed::{Condition, NEWS_GRACE, Stage},
-            permits::Brake,
+            observed::{CandidateStage, NEWS_GRACE, ValidatorCondition},
+            permits::Inhibitor,
             *,
         },
     },
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         plan::{Action, Plan, QuorumLack, Recovering, Waiting},
         reason::{Reason, Removal},
     },
@@ -156,7 +156,7 @@ proptest! {
         prop_assert!(world.is_whole(), "after {history:?}: set {:?}, target {}, {:?}, {:?}",
             world.set, world.target, world.nodes, world.plan());
         let own = world.nodes.iter().filter(|(number, node)| {
-            node.origin == Origin::Registry && !world.set.contains(number)
+            node.origin == InstanceOrigin::Registry && !world.set.contains(number)
         });
         // Standbys that others run are spares, too.
         let (own, all) = (own.count(), world.observe().kernel.candidates.len());
@@ -262,7 +262,7 @@ fn a_lost_quorum_signs_nothing_and_readies_replacements() {
 fn no_change_is_signed_on_old_news() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(3)).unwrap();
-    while !matches!(world.observe().kernel.candidates.first(), Some(one) if one.stage == Stage::Ready)
+    while !matches!(world.observe().kernel.candidates.first(), Some(one) if one.stage == CandidateStage::Ready)
     {
         world.pass().unwrap();
         world.elapse();
@@ -296,7 +296,7 @@ fn an_upgrade_stops_no_chain_by_a_validator_that_is_a_block_behind() {
         let mut observed = world.observe();
         let seat = observed.kernel.seats.last_mut().unwrap();
         seat.catches_up = catches_up;
-        seat.condition = Condition::Waiting {
+        seat.condition = ValidatorCondition::Waiting {
             why: Reason::Syncing,
             until: None,
         };
@@ -320,10 +320,10 @@ fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
     let place = observed.kernel.places.first_mut().unwrap();
-    (place.origin, place.member) = (Origin::Registry, false);
+    (place.origin, place.member) = (InstanceOrigin::Registry, false);
     place.useless = Some(Removal::Silent);
     for keeps_volumes in [true, false] {
-        observed.kernel.brakes = Vec::from_iter(keeps_volumes.then_some(Brake::FirstBlock));
+        observed.kernel.inhibitors = Vec::from_iter(keeps_volumes.then_some(Inhibitor::FirstBlock));
         let plan = decide(&world.desired(), &observed, world.now);
         let removes = |action: &Action| matches!(action, Action::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), !keeps_volumes, "{plan:?}");
@@ -415,7 +415,7 @@ fn leaving_is_refused_with_the_numbers() {
     observed.kernel.rules.min_nodes = 2;
     assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
     for seat in &mut observed.kernel.seats[2..] {
-        seat.condition = Condition::Waiting {
+        seat.condition = ValidatorCondition::Waiting {
             why: Reason::Unheard,
             until: None,
         };
@@ -465,7 +465,7 @@ fn a_candidate_is_no_surplus_while_a_restarted_registry_has_not_heard_a_validato
     let mut observed = world.observe().kernel;
     assert_eq!(surplus(&world.desired(), &observed), [NodeId::numbered(5)]);
 
-    observed.seats[0].condition = Condition::Waiting {
+    observed.seats[0].condition = ValidatorCondition::Waiting {
         why: Reason::NotHeardYet,
         until: None,
     };

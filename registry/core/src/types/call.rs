@@ -2,7 +2,7 @@
 
 use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::RefusalProof};
 
-use super::refusal::Refusal;
+use super::refusal::CallRefusal;
 
 /// Signer and counter of a request. The signature was checked.
 #[derive(Clone, Copy, Debug)]
@@ -18,12 +18,12 @@ pub struct Signed {
 pub enum CallError {
     /// The caller is at fault, or called at the wrong time.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] CallRefusal),
     /// Another process holds the caller's key.
     #[error("{refusal}")]
     OtherProcess {
         /// The refusal.
-        refusal: Refusal,
+        refusal: CallRefusal,
         /// The authority's signature over the refusal.
         proof: Box<RefusalProof>,
     },

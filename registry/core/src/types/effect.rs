@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::registry_api::{Coded, Event, NodeState};
 
-use super::{occurrence::Occurrence, stored::Write, text::rfc3339};
+use super::{cluster_event::ClusterEvent, stored::Write, text::rfc3339};
 use crate::Now;
 
 /// Both clocks at one moment.
@@ -109,7 +109,7 @@ impl Output {
     }
 
     /// Emits an event about something that happened or was decided.
-    pub(crate) fn event(&mut self, what: &Occurrence) {
+    pub(crate) fn event(&mut self, what: &ClusterEvent) {
         let event = Event {
             id: self.number(),
             time: rfc3339(self.at.wall_ms),

@@ -14,7 +14,7 @@ use crate::Now;
 
 /// Who made an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
+pub enum InstanceOrigin {
     /// A registry: it may be removed with its data.
     #[default]
     Registry,
@@ -67,7 +67,7 @@ pub struct ManagedRecord {
     pub archive: bool,
     /// Who made the node.
     #[serde(default)]
-    pub origin: Origin,
+    pub origin: InstanceOrigin,
     /// Number of start attempts; stored before each one.
     pub generation: u64,
     /// How the node was stopped on purpose, if it was: then it is not started again.
@@ -88,7 +88,7 @@ pub struct ManagedRecord {
 
 impl ManagedRecord {
     /// Returns the record of a node that was never started.
-    pub fn new(number: u64, origin: Origin) -> Self {
+    pub fn new(number: u64, origin: InstanceOrigin) -> Self {
         Self {
             label: NodeId::numbered(number),
             number,
@@ -183,7 +183,7 @@ impl fmt::Display for Crash {
 
 /// Why an instance no longer runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum EndCause {
     /// Somebody stopped it.
     Stopped(Stop),
     /// The registry stopped it.
@@ -194,9 +194,9 @@ pub enum End {
 
 /// The end of an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub struct InstanceEnd {
     /// How the instance ended.
-    pub how: End,
+    pub how: EndCause,
     /// When the end was observed.
     pub at: Now,
 }
@@ -249,7 +249,7 @@ impl SpawnSpec {
 /// A command for the runtime. The intent behind it is durable, and the call may come after a successor has acted on that intent:
 /// see docs/decisions/0046-late-runtime-calls.md.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
+pub enum RuntimeCommand {
     /// Start this instance, then report it.
     Spawn(SpawnSpec),
     /// Stop this instance, and wait until it is gone.
@@ -278,20 +278,20 @@ pub enum Exit {
 
 /// An instance that the runtime has, running or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedInstance {
     /// The instance.
     pub instance: Instance,
     /// Who made it.
-    pub origin: Origin,
+    pub origin: InstanceOrigin,
     /// How the instance ended; `None` while it runs.
     pub ended: Option<Exit>,
 }
 
 /// A change that the runtime reports, whether or not the registry caused it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum RuntimeChange {
     /// An instance started.
-    Started(Found),
+    Started(ListedInstance),
     /// An instance was sent a signal to exit. Only Docker reports this.
     Signalled {
         /// Label.

@@ -1,6 +1,6 @@
 //! Stored events, read back as types.
 //!
-//! The log holds the JSON of every release's [`Occurrence`](super::occurrence::Occurrence)s. This enum names only the fields that are
+//! The log holds the JSON of every release's [`ClusterEvent`](super::cluster_event::ClusterEvent)s. This enum names only the fields that are
 //! read again, so that an event still parses when a release changes its other fields.
 
 use std::collections::BTreeSet;

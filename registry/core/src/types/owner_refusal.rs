@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use serde::Serialize;
 
-use super::{refusal::Refusal, text::names};
+use super::{refusal::CallRefusal, text::names};
 
 /// Why a call about the owners is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -93,7 +93,7 @@ pub enum OwnerRefusal {
     },
 }
 
-impl From<OwnerRefusal> for Refusal {
+impl From<OwnerRefusal> for CallRefusal {
     fn from(why: OwnerRefusal) -> Self {
         Self::Owners { why }
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    instance::{Crash, End},
+    instance::{Crash, EndCause},
     platform::Platform,
     policy::{Declaration, Policy},
     text::names,
@@ -173,11 +173,11 @@ pub enum Reason {
 impl Reason {
     /// Returns the reason for a node that is down, by the end of its instance and the number of crashes in a
     /// row.
-    pub(crate) fn of_end(end: &End, crashes: u32) -> Self {
+    pub(crate) fn of_end(end: &EndCause, crashes: u32) -> Self {
         match end {
-            End::Stopped(stop) => Self::Stopped { how: *stop },
-            End::ByRegistry => Self::StoppedByRegistry,
-            End::Crash(how) => Self::Exited {
+            EndCause::Stopped(stop) => Self::Stopped { how: *stop },
+            EndCause::ByRegistry => Self::StoppedByRegistry,
+            EndCause::Crash(how) => Self::Exited {
                 how: how.clone(),
                 crashes,
             },

@@ -16,14 +16,14 @@ use crate::{MAX_NODES_KNOWN, features::maintenance::types::MaintenanceRefusal};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Refusal {
+pub enum CallRefusal {
     /// A value is invalid.
     #[error("{field}: {fault}")]
     Invalid {
         /// Name of the field.
         field: &'static str,
         /// Fault of the value.
-        fault: FieldFault,
+        fault: RequestFieldFault,
     },
     /// The key is new and came without a token that admits it.
     #[error(
@@ -400,7 +400,7 @@ pub enum Refusal {
     #[error(transparent)]
     #[serde(untagged)]
     #[strum(transparent)]
-    Recovery(#[from] crate::types::refusal::Refused),
+    Recovery(#[from] crate::types::refusal::RecoveryRefusal),
     /// A zone cannot be reserved. The reason provides the code.
     #[error(transparent)]
     #[serde(untagged)]
@@ -412,7 +412,7 @@ pub enum Refusal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum FieldFault {
+pub enum RequestFieldFault {
     /// The field is missing.
     #[error("missing")]
     Missing,
@@ -486,7 +486,7 @@ pub enum FieldFault {
 /// How the label of a node was chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
-pub enum Welcome {
+pub enum LabelOrigin {
     /// The node keeps its label.
     Back,
     /// The node keeps its label, although it requested another one.
@@ -523,7 +523,7 @@ pub enum Welcome {
     },
 }
 
-impl fmt::Display for Welcome {
+impl fmt::Display for LabelOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Back => f.write_str("welcome back"),
@@ -552,7 +552,7 @@ fn known_as_text(label: &Option<NodeId>) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Refused {
+pub enum RecoveryRefusal {
     /// The request asks for neither decision, or for both.
     #[error("specify exactly one of \"accept_data_loss\":true and \"take_over\":true")]
     OneThing,

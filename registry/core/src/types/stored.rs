@@ -17,8 +17,8 @@ use serde_json::Value;
 use super::{
     endorsements::Endorsements,
     instance::ManagedRecord,
-    ledger::{Ledger, Memory},
     node::{Equivocation, NodeRecord, Swap},
+    recovery_state::{BallotState, DurableRecoveryState},
     rights::ValidatorToken,
 };
 use crate::{
@@ -212,7 +212,7 @@ pub enum Write {
     /// A stored record with more signatures: that of the authority, which was made outside, or approvals.
     Signature(Box<SignedRecord>),
     /// Intent and ballots of recoveries.
-    Ledger(Ledger),
+    Ledger(BallotState),
     /// The newest statement of a sealed member; it replaces the member's last one.
     Statement(Box<SignedStatement>),
     /// Starts that this process continues from, its own new one among them, and the ledger.
@@ -220,7 +220,7 @@ pub enum Write {
         /// Starts to be added.
         starts: Vec<StartRecord>,
         /// Intent and ballots.
-        ledger: Ledger,
+        ledger: BallotState,
     },
 }
 
@@ -261,7 +261,7 @@ pub struct Stored {
     /// Whether a shutdown of all managed nodes was requested, without a later start.
     pub shutdown: bool,
     /// Intent and ballots of recoveries.
-    pub ledger: Ledger,
+    pub ledger: BallotState,
     /// The last statement of each sealed member.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
     /// The token with which any node may connect.
@@ -311,8 +311,8 @@ impl Stored {
     }
 
     /// Returns the stored part of recoveries.
-    pub fn recovery(&self) -> Memory {
-        Memory {
+    pub fn recovery(&self) -> DurableRecoveryState {
+        DurableRecoveryState {
             starts: self.starts.keys().copied().collect(),
             ledger: self.ledger.clone(),
             statements: self.statements.clone(),

@@ -7,10 +7,10 @@ use axolotl_common::{
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
 
-use crate::kernel::{membership::chain::Chain, state::State};
+use crate::kernel::{membership::chain::TrackedChain, state::KernelState};
 
 /// Returns the parameters as they stand for the block above `head`.
-pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus {
+pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) -> ParamsStatus {
     let schedule = state.params(chain).seen_from(head.next());
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();

@@ -12,11 +12,11 @@ use crate::{
     features::health::warnings::Warning,
     kernel::{
         membership::{
-            chain::Chain,
-            proposals::{Fate, Proposal},
+            chain::TrackedChain,
+            proposals::{ProposalOutcome, TrackedProposal},
         },
         observe::{proposals, snapshot},
-        state::State,
+        state::KernelState,
     },
 };
 
@@ -24,12 +24,12 @@ use crate::{
 const SHOWN: usize = 3;
 
 /// Returns the last proposals, newest first.
-pub(super) fn shown(state: &State, now: Now) -> Vec<ProposalStatus> {
+pub(super) fn shown(state: &KernelState, now: Now) -> Vec<ProposalStatus> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
     let own = chain.proposals().filter(|proposal| {
-        *proposal.motion != Motion::WITHDRAWAL && proposal.fate != Fate::Reissued
+        *proposal.motion != Motion::WITHDRAWAL && proposal.fate != ProposalOutcome::Reissued
     });
     own.take(SHOWN)
         .map(|proposal| status(state, chain, &proposal, now))
@@ -37,7 +37,7 @@ pub(super) fn shown(state: &State, now: Now) -> Vec<ProposalStatus> {
 }
 
 /// Returns the warning that calls approvers to a proposal that was issued again.
-pub(super) fn warning(state: &State, proposals: &[ProposalStatus]) -> Option<Warning> {
+pub(super) fn warning(state: &KernelState, proposals: &[ProposalStatus]) -> Option<Warning> {
     state
         .membership
         .chain()
@@ -51,33 +51,40 @@ pub(super) fn warning(state: &State, proposals: &[ProposalStatus]) -> Option<War
     })
 }
 
-fn status(state: &State, chain: &Chain, proposal: &Proposal<'_>, now: Now) -> ProposalStatus {
+fn status(
+    state: &KernelState,
+    chain: &TrackedChain,
+    proposal: &TrackedProposal<'_>,
+    now: Now,
+) -> ProposalStatus {
     let reference = chain.document.chain();
     let record = proposal.signed.record.hash(&reference);
     let (stage, waits_for) = match proposal.fate {
-        Fate::Open => {
+        ProposalOutcome::Open => {
             let why = objection(state, chain, record, now);
             (progress(chain, proposal, record, why), why.cloned())
         }
         // The next command may ask any node.
-        Fate::InForce
+        ProposalOutcome::InForce
             if proposals::followers(state, now).any(|(_, beat)| beat.epoch < proposal.epoch()) =>
         {
             (ProposalState::Approved, None)
         }
-        Fate::InForce => (ProposalState::InForce, None),
-        Fate::Superseded if proposals::is_withdrawing(proposal, state.head(now)) => {
+        ProposalOutcome::InForce => (ProposalState::InForce, None),
+        ProposalOutcome::Superseded if proposals::is_withdrawing(proposal, state.head(now)) => {
             (ProposalState::Withdrawing, None)
         }
-        Fate::Superseded | Fate::Withdrawn => (ProposalState::Withdrawn, None),
-        Fate::Displaced(_) => {
+        ProposalOutcome::Superseded | ProposalOutcome::Withdrawn => {
+            (ProposalState::Withdrawn, None)
+        }
+        ProposalOutcome::Displaced(_) => {
             let follow_up = proposals::follow_up(state, &snapshot::observe(state, now, None), now);
             (
                 ProposalState::Void,
                 follow_up.and_then(Result::err).as_ref().map(Notice::from),
             )
         }
-        Fate::Reissued | Fate::Expired => (ProposalState::Void, None),
+        ProposalOutcome::Reissued | ProposalOutcome::Expired => (ProposalState::Void, None),
     };
     ProposalStatus {
         epoch: proposal.epoch(),
@@ -96,8 +103,8 @@ fn status(state: &State, chain: &Chain, proposal: &Proposal<'_>, now: Now) -> Pr
 }
 
 fn progress(
-    chain: &Chain,
-    open: &Proposal<'_>,
+    chain: &TrackedChain,
+    open: &TrackedProposal<'_>,
     hash: Hash,
     objection: Option<&Notice>,
 ) -> ProposalState {
@@ -117,7 +124,7 @@ fn progress(
         _ if chain
             .proposals()
             .nth(1)
-            .is_some_and(|before| before.fate == Fate::Reissued) =>
+            .is_some_and(|before| before.fate == ProposalOutcome::Reissued) =>
         {
             ProposalState::IssuedAgain
         }
@@ -126,7 +133,12 @@ fn progress(
 }
 
 /// Returns the reason that most validators have lately given for not voting for a record, in its newest wording.
-fn objection<'a>(state: &'a State, chain: &Chain, record: Hash, now: Now) -> Option<&'a Notice> {
+fn objection<'a>(
+    state: &'a KernelState,
+    chain: &TrackedChain,
+    record: Hash,
+    now: Now,
+) -> Option<&'a Notice> {
     let reasons = chain.validators.members().iter().filter_map(|member| {
         let (at, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
         let report = beat

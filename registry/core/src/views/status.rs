@@ -24,9 +24,9 @@ use crate::{
         discovery::first_address,
         fleet::lifecycle::Managed,
         frontier,
-        nodes::{Node, disk::DAY, liveness::Verdict},
+        nodes::{Node, disk::DAY, liveness::LivenessVerdict},
         observe::{forming, owners},
-        state::State,
+        state::KernelState,
     },
     types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
 };
@@ -86,7 +86,12 @@ fn detail(reason: &Reason) -> String {
     }
 }
 
-fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> NodeStatus {
+fn node_status(
+    state: &KernelState,
+    node: &Node,
+    mut verdict: LivenessVerdict,
+    now: Now,
+) -> NodeStatus {
     let record = &node.record;
     let silence = state.conduct.silences().get(&record.public_key);
     let proven = state.conduct.equivocations().get(&record.public_key);
@@ -164,7 +169,7 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
 }
 
 /// Returns what the other validators of the epoch last reported of a node's proposals.
-fn proposal_faults(state: &State, key: &PublicKey) -> Option<ProposalFaults> {
+fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ProposalFaults> {
     let members = state.membership.chain()?.validators.members().iter();
     let others = members.filter(|member| member.public_key != *key);
     let mut shown = ProposalFaults {
@@ -192,7 +197,11 @@ fn proposal_faults(state: &State, key: &PublicKey) -> Option<ProposalFaults> {
     (!shown.reporters.is_empty()).then_some(shown)
 }
 
-fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> NodeStatus {
+fn unregistered_status(
+    state: &KernelState,
+    managed: &Managed,
+    verdict: LivenessVerdict,
+) -> NodeStatus {
     NodeStatus {
         id: managed.record.label.clone(),
         address: String::new(),
@@ -241,7 +250,7 @@ fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> No
 }
 
 /// Whether a validator's data was wiped and its seat has passed on, so that nothing is left to show.
-fn is_history(state: &State, node: &Node) -> bool {
+fn is_history(state: &KernelState, node: &Node) -> bool {
     let (membership, key) = (&state.membership, &node.record.public_key);
     node.record.superseded_by.is_some()
         && membership.has_named(key)
@@ -362,7 +371,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
 
 /// Notes for each healthy validator which others it does not reach: on a sound network none, so that this costs
 /// nothing in an answer, whereas all links would be the square of the nodes.
-fn note_unreached(state: &State, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
+fn note_unreached(state: &KernelState, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
@@ -388,7 +397,7 @@ fn note_unreached(state: &State, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
 }
 
 /// Returns the number of validators of the newest epoch that are healthy, and whose votes arrive.
-fn healthy_voters(state: &State, nodes: &BTreeMap<NodeId, NodeStatus>) -> usize {
+fn healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> usize {
     let Some(chain) = state.membership.chain() else {
         return 0;
     };

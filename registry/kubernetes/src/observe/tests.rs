@@ -175,9 +175,9 @@ fn each_end_is_reported_once() {
     let first = pod(&status("Running", 0, &running(), &none));
     let down = pod(&status("Running", 0, &terminated(1, "Error"), &none));
     let codes = |before: Option<&Pod>, pod: &Pod| {
-        let code = |change: &Change| match change {
-            Change::Started(_) => "started",
-            Change::Ended { exit, .. } if *exit == crash(1) => "crashed",
+        let code = |change: &RuntimeChange| match change {
+            RuntimeChange::Started(_) => "started",
+            RuntimeChange::Ended { exit, .. } if *exit == crash(1) => "crashed",
             _ => "other",
         };
         changes(before, pod, "own")
@@ -197,7 +197,7 @@ fn each_end_is_reported_once() {
         "its end was reported when it crashed"
     );
     let evicted = Exit::Crash(Crash::Evicted);
-    assert!(matches!(gone(&first), Some(Change::Ended { exit, .. }) if exit == evicted));
+    assert!(matches!(gone(&first), Some(RuntimeChange::Ended { exit, .. }) if exit == evicted));
 }
 
 #[test]
@@ -225,10 +225,16 @@ fn of_a_node_the_pod_that_takes_over_counts() {
         .map(|found| (found.instance.generation, found.origin, found.ended.clone()))
         .collect();
     let gone = Some(Exit::Crash(Crash::Gone));
-    assert_eq!(seen, [(2, Origin::Given, None), (0, Origin::Given, gone)]);
+    assert_eq!(
+        seen,
+        [
+            (2, InstanceOrigin::Given, None),
+            (0, InstanceOrigin::Given, gone)
+        ]
+    );
     let restored = json!({ "metadata": { "labels": { "node": "node1" } } });
     let found = instances(&[], &[serde_json::from_value(restored).unwrap()], "own");
-    assert_eq!(found[0].origin, Origin::Registry);
+    assert_eq!(found[0].origin, InstanceOrigin::Registry);
     let retired = made(
         &json!({ "labels": { "node": "node3", "role": "retired" } }),
         &json!({}),

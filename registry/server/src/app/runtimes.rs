@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use axolotl_common::tokens::TokenKey;
 use axolotl_registry::{
-    runtime::{Change, NoRuntime, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime},
+    runtime::{NoRuntime, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, RuntimeChange},
     service::Registry,
 };
 use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
@@ -27,7 +27,7 @@ pub(super) async fn make(
     store_id: String,
     address: SocketAddr,
     registry: &Registry,
-    changes: &mpsc::Sender<Change>,
+    changes: &mpsc::Sender<RuntimeChange>,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
     let (tokens, changes) = (registry.token_key().clone(), changes.clone());

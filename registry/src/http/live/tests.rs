@@ -36,7 +36,7 @@ fn readers_have_a_bounded_number_of_places() {
 #[tokio::test]
 async fn a_reader_that_is_too_far_behind_is_cut_off() {
     let live = Live::new();
-    let reader = || Reader {
+    let reader = || LiveSubscription {
         ready: VecDeque::from([Bytes::from("first")]),
         changes: live.changes.subscribe(),
         ending: CancellationToken::new(),

@@ -3,7 +3,7 @@
 use axolotl_common::recovery::{Ballot, StartId};
 use axolotl_registry_core::{
     stored::{StoredTarget, Write},
-    types::ledger::Intent,
+    types::recovery_state::RecoveryIntent,
 };
 
 use super::*;
@@ -27,7 +27,7 @@ fn filled(dir: &Path) -> Store {
             start: start.start(),
             attempt: 1,
         };
-        let ledger = stored.ledger.with(Intent {
+        let ledger = stored.ledger.with(RecoveryIntent {
             ballot,
             epoch: axolotl_common::Epoch(0),
             sealing: false,

@@ -9,8 +9,8 @@ use axolotl_registry_core::{
     kernel::failover::StorePosition,
     stored::{StoredEpoch, StoredGenesis, Write},
     types::{
-        ledger::{Intent, Ledger, Provenance},
         node::NodeRecord,
+        recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
     },
 };
 use tempfile::TempDir;
@@ -57,7 +57,7 @@ fn formed() -> (TempDir, Store) {
     let signature = key(FIRST).sign(&document.epoch().sign_bytes(&document.chain()));
     let start = Stored::default().next_start(StartId([1; 16]), 5);
     store
-        .set_lease(Ledger::default().next(start.start()))
+        .set_lease(BallotState::default().next(start.start()))
         .unwrap();
     for write in [
         Write::Authority(key(FIRST).public()),
@@ -97,9 +97,9 @@ fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> Rotat
 #[test]
 fn one_write_changes_key_token_and_lease_and_nothing_else() {
     let (_dir, mut store) = formed();
-    let restored = Ledger {
-        provenance: Provenance::Restored,
-        ..Ledger::default()
+    let restored = BallotState {
+        provenance: StoreProvenance::Restored,
+        ..BallotState::default()
     };
     store.write(&Write::Ledger(restored)).unwrap();
     let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
@@ -199,7 +199,7 @@ fn a_pending_record_or_a_recovery_prevents_a_rotation() {
         refusal(&mut store, &new, &none),
         RotationError::Pending(Epoch(1))
     ));
-    let open = Ledger::default().with(Intent {
+    let open = BallotState::default().with(RecoveryIntent {
         ballot: store.lease().unwrap().unwrap(),
         epoch: Epoch(0),
         sealing: true,
@@ -208,9 +208,9 @@ fn a_pending_record_or_a_recovery_prevents_a_rotation() {
         forced: false,
         take_over: false,
     });
-    let given_up = Ledger {
+    let given_up = BallotState {
         heal_above: Some(Epoch(0)),
-        ..Ledger::default()
+        ..BallotState::default()
     };
     for ledger in [open, given_up] {
         store.write(&Write::Ledger(ledger)).unwrap();

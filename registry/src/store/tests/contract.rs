@@ -6,7 +6,8 @@ use axolotl_common::{
     votes::{SignedVote, Vote},
 };
 use axolotl_registry_core::{
-    features::history::types::Release, instance::Origin, stored::StoredTarget, types::node::Swap,
+    features::history::types::Release, instance::InstanceOrigin, stored::StoredTarget,
+    types::node::Swap,
 };
 
 use super::*;
@@ -45,7 +46,7 @@ fn writes() -> Vec<Write> {
         };
         NodeRecord::of_member(&member, number.into())
     };
-    let managed = |number| ManagedRecord::new(number, Origin::Registry);
+    let managed = |number| ManagedRecord::new(number, InstanceOrigin::Registry);
     let genesis = Box::new(StoredGenesis {
         document: serde_json::json!({ "chainId": 7 }),
         hash: None,
@@ -191,9 +192,9 @@ fn writes() -> Vec<Write> {
             start: start(counter, 1),
             attempt: 1,
         });
-        Write::Ledger(Ledger {
+        Write::Ledger(BallotState {
             ballots: ballots.collect(),
-            ..Ledger::default()
+            ..BallotState::default()
         })
     };
     let large = [

@@ -12,7 +12,9 @@ use std::{
 };
 
 use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
-use axolotl_registry::runtime::{Change, Exit, Found, Instance, Runtime, SpawnSpec, change_queue};
+use axolotl_registry::runtime::{
+    Exit, Instance, ListedInstance, Runtime, RuntimeChange, SpawnSpec, change_queue,
+};
 use axolotl_registry_docker::{DockerOptions, DockerRuntime};
 use axolotl_registry_server::{config::DockerFilterArgs, docker_filter};
 use tokio::{
@@ -116,7 +118,7 @@ pub(crate) fn spec(number: u64) -> SpawnSpec {
 pub(crate) struct Bench {
     pub(crate) options: DockerOptions,
     pub(crate) runtime: DockerRuntime,
-    heard: mpsc::Receiver<Change>,
+    heard: mpsc::Receiver<RuntimeChange>,
     proxy: Option<Proxy>,
 }
 
@@ -145,7 +147,7 @@ impl Bench {
             heard,
             proxy,
         };
-        bench.hear(|c| *c == Change::Look).await;
+        bench.hear(|c| *c == RuntimeChange::Look).await;
         bench
     }
 
@@ -170,7 +172,7 @@ impl Bench {
         let (changes, heard) = change_queue();
         self.heard = heard;
         self.runtime = DockerRuntime::new(self.options.clone(), changes);
-        self.hear(|c| *c == Change::Look).await;
+        self.hear(|c| *c == RuntimeChange::Look).await;
     }
 
     pub(crate) fn proxy(&self) -> &Proxy {
@@ -219,7 +221,7 @@ impl Bench {
     }
 
     /// Waits for a change.
-    pub(crate) async fn hear(&mut self, is: impl Fn(&Change) -> bool) -> Change {
+    pub(crate) async fn hear(&mut self, is: impl Fn(&RuntimeChange) -> bool) -> RuntimeChange {
         let mut heard = Vec::new();
         let wait = async {
             while let Some(change) = self.heard.recv().await {
@@ -240,16 +242,16 @@ impl Bench {
     /// Waits for the end of an instance.
     pub(crate) async fn ended(&mut self, instance: &Instance) -> Exit {
         let change = self
-            .hear(|c| matches!(c, Change::Ended { token, .. } if *token == instance.token))
+            .hear(|c| matches!(c, RuntimeChange::Ended { token, .. } if *token == instance.token))
             .await;
         match change {
-            Change::Ended { exit, .. } => exit,
+            RuntimeChange::Ended { exit, .. } => exit,
             other => panic!("{other:?}"),
         }
     }
 
     /// What the runtime lists of a node.
-    pub(crate) async fn found(&self, number: u64) -> Found {
+    pub(crate) async fn found(&self, number: u64) -> ListedInstance {
         let node = NodeId::numbered(number);
         let found = self.runtime.list().await.unwrap();
         let mut of_node = found.iter().filter(|f| f.instance.node == node);

@@ -6,7 +6,9 @@ use std::{
 };
 
 use axolotl_common::registry_api::RuntimeInfo;
-use axolotl_registry::runtime::{Change, Crash, Exit, Machine, NodeFile, Runtime, change_queue};
+use axolotl_registry::runtime::{
+    Crash, Exit, Machine, NodeFile, Runtime, RuntimeChange, change_queue,
+};
 use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
 use tokio::net::UnixListener;
 
@@ -125,9 +127,11 @@ async fn a_failed_recreation_is_not_reported_as_a_removal() {
     std::fs::write(path, "a".repeat(64)).unwrap();
     let new = bench.runtime.spawn(&spec(5)).await.unwrap();
     docker(&["rm", "-f", &new.token]);
-    let first_removal = bench.hear(|c| matches!(c, Change::Removed { .. })).await;
+    let first_removal = bench
+        .hear(|c| matches!(c, RuntimeChange::Removed { .. }))
+        .await;
     let (node, token) = (new.node, new.token);
-    assert_eq!(first_removal, Change::Removed { node, token });
+    assert_eq!(first_removal, RuntimeChange::Removed { node, token });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,7 +194,7 @@ async fn an_engine_that_hangs_holds_nobody_up() {
 async fn after_an_outage_everything_is_looked_at_and_reported() {
     let mut bench = Bench::behind_proxy().await;
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
-    bench.hear(|c| matches!(c, Change::Started(_))).await;
+    bench.hear(|c| matches!(c, RuntimeChange::Started(_))).await;
     bench.proxy().cut();
     let error = bench.runtime.list().await.unwrap_err().to_string();
     assert!(error.contains("no Docker engine is reachable"), "{error}");
@@ -198,7 +202,7 @@ async fn after_an_outage_everything_is_looked_at_and_reported() {
     bench.proxy().mend();
     // A short outage loses nothing: the engine reports what was missed.
     assert_eq!(bench.ended(&instance).await, Exit::Clean);
-    bench.hear(|c| *c == Change::Look).await;
+    bench.hear(|c| *c == RuntimeChange::Look).await;
     assert_eq!(bench.found(5).await.ended, Some(Exit::Clean));
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_eq!(again.token, instance.token);

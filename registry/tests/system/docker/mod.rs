@@ -9,7 +9,7 @@ use std::{
 };
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
-use axolotl_registry::runtime::{Change, Crash, Exit, Origin, Runtime, SpawnSpec};
+use axolotl_registry::runtime::{Crash, Exit, InstanceOrigin, Runtime, RuntimeChange, SpawnSpec};
 use engine::{Bench, IMAGE, docker, pause, spec};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,7 +28,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     let rpc = first.public_rpc_url.clone().unwrap();
     assert!(rpc.starts_with("http://127.0.0.1:"), "{rpc}");
     bench
-        .hear(|c| matches!(c, Change::Started(f) if f.instance == first))
+        .hear(|c| matches!(c, RuntimeChange::Started(f) if f.instance == first))
         .await;
 
     // As locked up as is promised.
@@ -52,7 +52,10 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_eq!(again, first);
     let found = bench.found(5).await;
-    assert_eq!((found.origin, &found.ended), (Origin::Registry, &None));
+    assert_eq!(
+        (found.origin, &found.ended),
+        (InstanceOrigin::Registry, &None)
+    );
     assert_eq!(found.instance, first);
     let refused = bench.runtime.remove(&node).await.unwrap_err().to_string();
     assert!(refused.contains("runs"), "{refused}");
@@ -71,7 +74,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     bench.runtime.stop(&second).await.unwrap();
     let has_data = bench.runtime.remove(&node).await.unwrap();
     bench
-        .hear(|c| matches!(c, Change::Removed { token, .. } if *token == first.token))
+        .hear(|c| matches!(c, RuntimeChange::Removed { token, .. } if *token == first.token))
         .await;
     assert_eq!((bench.containers(), has_data), (String::new(), true));
 
@@ -102,8 +105,8 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     assert_eq!(bench.found(5).await.ended, Some(exit));
 
     docker(&["start", &name]);
-    let started = bench.hear(|c| matches!(c, Change::Started(_))).await;
-    let Change::Started(found) = started else {
+    let started = bench.hear(|c| matches!(c, RuntimeChange::Started(_))).await;
+    let RuntimeChange::Started(found) = started else {
         panic!("{started:?}");
     };
     assert_eq!(
@@ -123,12 +126,12 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     docker(&["start", &name]);
     docker(&["stop", &name]);
     bench
-        .hear(|c| matches!(c, Change::Signalled { token, .. } if *token == instance.token))
+        .hear(|c| matches!(c, RuntimeChange::Signalled { token, .. } if *token == instance.token))
         .await;
     assert_eq!(bench.ended(&instance).await, Exit::Clean);
     docker(&["rm", &name]);
     bench
-        .hear(|c| matches!(c, Change::Removed { token, .. } if *token == instance.token))
+        .hear(|c| matches!(c, RuntimeChange::Removed { token, .. } if *token == instance.token))
         .await;
 
     // Its volume stays, and the next container is made on it.
@@ -179,7 +182,7 @@ async fn containers_of_others_are_started_again_but_never_removed() {
     let mut bench = Bench::new().await;
     bench.given("node2");
     let found = bench.found(2).await;
-    assert_eq!(found.origin, Origin::Given);
+    assert_eq!(found.origin, InstanceOrigin::Given);
     assert_eq!(found.ended, None);
     docker(&["stop", "-t", "2", &bench.name("node2")]);
     assert_eq!(bench.ended(&found.instance).await, Exit::Clean);
@@ -239,7 +242,7 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
         assert_eq!(seen("{{.Image}}"), image);
         assert_eq!(seen("{{.Config.Env}}"), environment);
         assert_eq!(bench.containers(), name, "nothing else is left");
-        assert_eq!(bench.found(2).await.origin, Origin::Given);
+        assert_eq!(bench.found(2).await.origin, InstanceOrigin::Given);
     }
     let none = bench.runtime.find_release("axolotl-node:none").await;
     assert_eq!(none.unwrap_err().fault.code(), "engine_no_image");
@@ -251,7 +254,7 @@ async fn through_the_filter_a_registry_does_its_work_and_nothing_else() {
     let node = NodeId::numbered(5);
     let first = bench.runtime.spawn(&spec(5)).await.unwrap();
     bench
-        .hear(|c| matches!(c, Change::Started(f) if f.instance == first))
+        .hear(|c| matches!(c, RuntimeChange::Started(f) if f.instance == first))
         .await;
     bench.runtime.stop(&first).await.unwrap();
     assert_eq!(bench.ended(&first).await, Exit::Clean);

@@ -59,7 +59,7 @@ pub(super) fn genesis(
         .and_then(|fields| text.end().map(|()| fields))
         .map_err(|error| pass.explain(&error))?;
     if let Some(wrapped) = pass.wrapped
-        && choose_alloc(&mut fields) == Place::Wrapped
+        && choose_alloc(&mut fields) == AllocLocation::Wrapped
     {
         *pass.accounts = wrapped;
     }
@@ -68,14 +68,14 @@ pub(super) fn genesis(
 
 /// Where an `alloc` is.
 #[derive(PartialEq)]
-enum Place {
+enum AllocLocation {
     Top,
     /// In the object `genesis`, as with Polygon Edge and Besu's generator.
     Wrapped,
 }
 
 /// Returns which `alloc` the old client reads in a file with a `genesis` object, and marks the other one.
-fn choose_alloc(fields: &mut Map<String, Value>) -> Place {
+fn choose_alloc(fields: &mut Map<String, Value>) -> AllocLocation {
     fn field<'a>(fields: &'a mut Map<String, Value>, wanted: &str) -> Option<&'a mut Value> {
         let mut all = fields.iter_mut();
         all.find_map(|(name, value)| name.eq_ignore_ascii_case(wanted).then_some(value))
@@ -83,10 +83,10 @@ fn choose_alloc(fields: &mut Map<String, Value>) -> Place {
     let is_geths = field(fields, "config").is_some() && field(fields, "alloc").is_some();
     let (place, other) = match is_geths {
         true => (
-            Place::Top,
+            AllocLocation::Top,
             field(fields, "genesis").and_then(Value::as_object_mut),
         ),
-        false => (Place::Wrapped, Some(fields)),
+        false => (AllocLocation::Wrapped, Some(fields)),
     };
     if let Some(ignored) = other.and_then(|other| field(other, "alloc")) {
         *ignored = Value::Bool(false);

@@ -42,8 +42,8 @@ fn status() -> Value {
         "nodes": {"node1": node(1), "node2": node(2), "node3": node(3), "node4": node(4)}})
 }
 
-fn facts() -> Facts {
-    Facts {
+fn facts() -> Observations {
+    Observations {
         registry: Some(RegistryFacts {
             url: "http://registry:9090".to_owned(),
             status: Ok(Box::new(registry::read_status(status()).unwrap())),
@@ -78,12 +78,16 @@ fn facts() -> Facts {
 
 /// Judges a system in which one thing is changed; returns the finding of `check`, and checks that no other
 /// is worse than a warning about it.
-fn after(check: &str, change: impl FnOnce(&mut Facts)) -> Finding {
+fn after(check: &str, change: impl FnOnce(&mut Observations)) -> Finding {
     let mut facts = facts();
     change(&mut facts);
     let findings = judge(&facts);
     for other in findings.iter().filter(|finding| finding.check != check) {
-        assert_ne!(other.verdict, Verdict::Fail, "beside {check}: {other:?}");
+        assert_ne!(
+            other.verdict,
+            CheckResult::Fail,
+            "beside {check}: {other:?}"
+        );
     }
     let mut of_check = findings
         .into_iter()
@@ -92,7 +96,7 @@ fn after(check: &str, change: impl FnOnce(&mut Facts)) -> Finding {
 }
 
 #[track_caller]
-fn expect(finding: &Finding, verdict: Verdict, words: &str) {
+fn expect(finding: &Finding, verdict: CheckResult, words: &str) {
     assert_eq!(finding.verdict, verdict, "{finding:?}");
     let text = format!(
         "{}. {}",
@@ -103,22 +107,22 @@ fn expect(finding: &Finding, verdict: Verdict, words: &str) {
     let advised = finding.advice.is_some();
     assert_eq!(
         advised,
-        verdict != Verdict::Ok,
+        verdict != CheckResult::Ok,
         "advice exactly where something is wrong"
     );
 }
 
-fn registry(facts: &mut Facts) -> &mut RegistryFacts {
+fn registry(facts: &mut Observations) -> &mut RegistryFacts {
     facts.registry.as_mut().unwrap()
 }
 
-fn set_status(facts: &mut Facts, pointer: &str, value: Value) {
+fn set_status(facts: &mut Observations, pointer: &str, value: Value) {
     let mut status = status();
     *status.pointer_mut(pointer).unwrap() = value;
     registry(facts).status = Ok(Box::new(registry::read_status(status).unwrap()));
 }
 
-fn node(facts: &mut Facts) -> &mut NodeSelfStatus {
+fn node(facts: &mut Observations) -> &mut NodeSelfStatus {
     &mut facts.node.as_mut().unwrap().0
 }
 
@@ -135,13 +139,13 @@ fn a_healthy_system_is_ok_in_each_line() {
     ];
     assert_eq!(checks, all);
     for finding in &findings {
-        expect(finding, Verdict::Ok, "");
+        expect(finding, CheckResult::Ok, "");
     }
 }
 
 #[test]
 fn the_registry() {
-    use Verdict::{Fail, Warn};
+    use CheckResult::{Fail, Warn};
     let finding = after("registry", |facts| {
         registry(facts).status = unseen("no registry answers at X\nsecond line");
         registry(facts).ahead_ms = None;
@@ -154,7 +158,7 @@ fn the_registry() {
     });
     expect(&finding, Fail, "restore the site");
     let finding = after("registry", |facts| {
-        registry(facts).status = Err(Unseen::new(axolotl_client::registry::Refusal {
+        registry(facts).status = Err(Unseen::new(axolotl_client::registry::RegistryRefusal {
             reason: None,
             is_of_command: false,
             url: "X".into(),
@@ -180,13 +184,13 @@ fn dns() {
     let finding = after("dns", |facts| {
         registry(facts).resolved = unseen("no such name");
     });
-    expect(&finding, Verdict::Fail, "axolotl_blockchain");
+    expect(&finding, CheckResult::Fail, "axolotl_blockchain");
     let finding = after("dns", |facts| {
         registry(facts).unresolved_nodes = vec!["node1".into(), "node2".into()];
     });
-    expect(&finding, Verdict::Warn, "node1, node2");
+    expect(&finding, CheckResult::Warn, "node1, node2");
     let finding = after("dns", |facts| registry(facts).is_name = false);
-    expect(&finding, Verdict::Ok, "by its address");
+    expect(&finding, CheckResult::Ok, "by its address");
 }
 
 #[test]
@@ -197,51 +201,51 @@ fn ports() {
         facts.ports.p2p.1 = Listener::Nobody;
         facts.node = None;
     });
-    expect(&finding, Verdict::Fail, "Start the node");
+    expect(&finding, CheckResult::Fail, "Start the node");
     let finding = after("ports", |facts| {
         facts.ports.http.1 = Listener::Other {
             detail: "it answers 404 to /livez".into(),
         };
     });
-    expect(&finding, Verdict::Fail, "set HTTP_PORT");
+    expect(&finding, CheckResult::Fail, "set HTTP_PORT");
     let finding = after("ports", |facts| facts.ports.p2p.1 = Listener::Nobody);
-    expect(&finding, Verdict::Warn, "50051 (libp2p)");
+    expect(&finding, CheckResult::Warn, "50051 (libp2p)");
 }
 
 #[test]
 fn disk() {
     for (free, verdict) in [
-        (10 << 20, Verdict::Fail),
-        (500 << 20, Verdict::Warn),
-        (2 << 30, Verdict::Ok),
+        (10 << 20, CheckResult::Fail),
+        (500 << 20, CheckResult::Warn),
+        (2 << 30, CheckResult::Ok),
     ] {
         let finding = after("disk", |facts| facts.disk.free_bytes = Ok(free));
         expect(&finding, verdict, "free in /data");
     }
     let finding = after("disk", |facts| node(facts).damaged_blocks = 2);
-    expect(&finding, Verdict::Fail, "2 stored blocks are damaged");
+    expect(&finding, CheckResult::Fail, "2 stored blocks are damaged");
     let finding = after("disk", |facts| facts.disk.writable = false);
-    expect(&finding, Verdict::Fail, "not writable");
+    expect(&finding, CheckResult::Fail, "not writable");
     let finding = after("disk", |facts| {
         facts.disk.free_bytes = unseen("No such file or directory");
         facts.disk.writable = false;
     });
-    expect(&finding, Verdict::Warn, "DATA_DIR");
+    expect(&finding, CheckResult::Warn, "DATA_DIR");
 }
 
 #[test]
 fn clock() {
     for (ahead, verdict, words) in [
-        (45_000, Verdict::Fail, "45.0 s ahead of"),
-        (-3_600_000, Verdict::Fail, "3600.0 s behind"),
-        (-5_000, Verdict::Warn, "5.0 s behind"),
-        (1_999, Verdict::Ok, "in sync"),
+        (45_000, CheckResult::Fail, "45.0 s ahead of"),
+        (-3_600_000, CheckResult::Fail, "3600.0 s behind"),
+        (-5_000, CheckResult::Warn, "5.0 s behind"),
+        (1_999, CheckResult::Ok, "in sync"),
     ] {
         let finding = after("clock", |facts| registry(facts).ahead_ms = Some(ahead));
         expect(&finding, verdict, words);
     }
     let finding = after("clock", |facts| registry(facts).ahead_ms = None);
-    expect(&finding, Verdict::Warn, "sent no time");
+    expect(&finding, CheckResult::Warn, "sent no time");
 }
 
 #[test]
@@ -250,17 +254,17 @@ fn peers() {
         node(facts).reachable.clear();
         node(facts).peers = 0;
     });
-    expect(&finding, Verdict::Fail, "1 of 4 validators");
+    expect(&finding, CheckResult::Fail, "1 of 4 validators");
     let finding = after("peers", |facts| node(facts).reachable.truncate(2));
-    expect(&finding, Verdict::Warn, "3 of 4 validators");
+    expect(&finding, CheckResult::Warn, "3 of 4 validators");
     let finding = after("peers", |facts| node(facts).syncing = true);
-    expect(&finding, Verdict::Warn, "fetching blocks");
+    expect(&finding, CheckResult::Warn, "fetching blocks");
     // An observer counts for nothing itself.
     let finding = after("peers", |facts| {
         node(facts).public_key = key(9);
         node(facts).reachable.truncate(2);
     });
-    expect(&finding, Verdict::Fail, "2 of 4 validators");
+    expect(&finding, CheckResult::Fail, "2 of 4 validators");
 }
 
 #[test]
@@ -275,7 +279,7 @@ fn vote() {
     });
     expect(
         &finding,
-        Verdict::Fail,
+        CheckResult::Fail,
         "log is missing. Keep the data directory",
     );
     let finding = after("vote", |facts| {
@@ -285,11 +289,11 @@ fn vote() {
             "the consensus log is damaged",
         ));
     });
-    expect(&finding, Verdict::Fail, "Keep the data directory");
+    expect(&finding, CheckResult::Fail, "Keep the data directory");
     let finding = after("vote", |facts| {
         set_status(facts, "/nodes/node3/state", json!("unfit"));
     });
-    expect(&finding, Verdict::Warn, "unfit to vote: node3");
+    expect(&finding, CheckResult::Warn, "unfit to vote: node3");
     let finding = after("vote", |facts| {
         let symptom = json!({"code": "not_voting", "text": "no vote of it reached node1 for 9 s",
             "height": 7, "age_ms": 9_000, "reporters": ["node1"]});
@@ -299,16 +303,16 @@ fn vote() {
     });
     expect(
         &finding,
-        Verdict::Warn,
+        CheckResult::Warn,
         "node3 is not voting (no vote of it",
     );
     let finding = after("vote", |facts| node(facts).voting = false);
-    expect(&finding, Verdict::Warn, "does not vote yet");
+    expect(&finding, CheckResult::Warn, "does not vote yet");
     let finding = after("vote", |facts| {
         node(facts).voting = false;
         node(facts).is_validator = false;
     });
-    expect(&finding, Verdict::Ok, "not a validator in epoch 0");
+    expect(&finding, CheckResult::Ok, "not a validator in epoch 0");
 }
 
 #[test]
@@ -317,35 +321,35 @@ fn genesis() {
         node(facts).genesis_hash = Some(Hash([8; 32]));
         facts.stored_genesis = None;
     });
-    expect(&finding, Verdict::Fail, "another chain");
+    expect(&finding, CheckResult::Fail, "another chain");
     let finding = after("genesis", |facts| {
         facts.stored_genesis = Some(Ok(Hash([8; 32])));
     });
-    expect(&finding, Verdict::Fail, "the data directory");
+    expect(&finding, CheckResult::Fail, "the data directory");
     let finding = after("genesis", |facts| {
         facts.stored_genesis = Some(unseen("genesis.json: not JSON"));
     });
-    expect(&finding, Verdict::Fail, "not JSON");
+    expect(&finding, CheckResult::Fail, "not JSON");
     let finding = after("genesis", |facts| {
         set_status(facts, "/genesis_hash", Value::Null);
         node(facts).genesis_hash = None;
         facts.stored_genesis = None;
     });
-    expect(&finding, Verdict::Warn, "none yet");
+    expect(&finding, CheckResult::Warn, "none yet");
 }
 
 #[test]
 fn version() {
     let finding = after("version", |facts| node(facts).version = "0.0.1".into());
-    expect(&finding, Verdict::Warn, "the node 0.0.1");
+    expect(&finding, CheckResult::Warn, "the node 0.0.1");
     let finding = after("version", |facts| {
         set_status(facts, "/nodes/node3/version", json!("9.9.9"));
     });
-    expect(&finding, Verdict::Warn, "node3 9.9.9");
+    expect(&finding, CheckResult::Warn, "node3 9.9.9");
     let finding = after("version", |facts| {
         (facts.node, facts.registry) = (None, None);
     });
-    expect(&finding, Verdict::Warn, "unknown");
+    expect(&finding, CheckResult::Warn, "unknown");
 }
 
 #[test]
@@ -358,7 +362,7 @@ fn a_node_that_does_not_answer_is_one_failure() {
     let findings = judge(&facts);
     let failed: Vec<&str> = findings
         .iter()
-        .filter(|finding| finding.verdict == Verdict::Fail)
+        .filter(|finding| finding.verdict == CheckResult::Fail)
         .map(|finding| finding.check)
         .collect();
     assert_eq!(failed, ["ports"]);
@@ -369,38 +373,42 @@ fn a_node_without_a_registry_is_judged_by_itself() {
     let mut facts = facts();
     facts.registry = None;
     for finding in judge(&facts) {
-        expect(&finding, Verdict::Ok, "");
+        expect(&finding, CheckResult::Ok, "");
     }
 }
 
 #[test]
 fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
-    let gateway = |facts: &mut Facts, is_ready| {
+    let gateway = |facts: &mut Observations, is_ready| {
         facts.ports.rpc.1 = Listener::Gateway { is_ready };
         facts.ports.http.1 = Listener::Nobody;
         facts.ports.p2p.1 = Listener::Nobody;
         registry(facts).unresolved_nodes = vec!["node2".to_owned()];
     };
     let found = after("ports", |facts| gateway(facts, true));
-    expect(&found, Verdict::Ok, "clients find the chain at port 8545");
+    expect(
+        &found,
+        CheckResult::Ok,
+        "clients find the chain at port 8545",
+    );
     let names = after("dns", |facts| gateway(facts, true));
-    expect(&names, Verdict::Ok, "inside of their own network");
+    expect(&names, CheckResult::Ok, "inside of their own network");
     let alone = after("ports", |facts| gateway(facts, false));
-    expect(&alone, Verdict::Fail, "reaches no node");
+    expect(&alone, CheckResult::Fail, "reaches no node");
     let vote = after("vote", |facts| gateway(facts, true));
-    expect(&vote, Verdict::Ok, "node1, behind the gateway, votes");
+    expect(&vote, CheckResult::Ok, "node1, behind the gateway, votes");
     let refused = after("peers", |facts| {
         gateway(facts, true);
         facts.node = None;
     });
-    expect(&refused, Verdict::Warn, "--rpc-token-file");
+    expect(&refused, CheckResult::Warn, "--rpc-token-file");
 }
 
 #[test]
 fn a_chain_of_another_template_is_a_fault() {
     let differs = vec!["config.chainId: 1, the chain has 2".to_owned()];
     let found = after("genesis", |facts| facts.template = Some(Ok(differs)));
-    expect(&found, Verdict::Fail, "the chain has 2");
+    expect(&found, CheckResult::Fail, "the chain has 2");
     let same = after("genesis", |facts| facts.template = Some(Ok(Vec::new())));
-    expect(&same, Verdict::Ok, "");
+    expect(&same, CheckResult::Ok, "");
 }

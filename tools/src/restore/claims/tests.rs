@@ -8,7 +8,7 @@ fn put(file: &Path) {
 #[test]
 fn only_empty_claims_are_filled_and_nothing_else_stays() {
     let mounts = tempfile::tempdir().unwrap();
-    let claims = Claims::under(mounts.path());
+    let claims = MountedClaims::under(mounts.path());
     let [node, registry] = ["node", "registry"].map(|name| claims.node.join(WORK).join(name));
     put(&node.join("node.key"));
     put(&registry.join("store/db"));
@@ -30,7 +30,7 @@ fn only_empty_claims_are_filled_and_nothing_else_stays() {
 #[test]
 fn an_interrupted_move_returns_the_validator_to_staging() {
     let mounts = tempfile::tempdir().unwrap();
-    let claims = Claims::under(mounts.path());
+    let claims = MountedClaims::under(mounts.path());
     let staged = claims.node.join(WORK).join("data");
     fs::create_dir_all(&staged).unwrap();
     fs::create_dir_all(&claims.registry).unwrap();

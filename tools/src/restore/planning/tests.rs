@@ -6,13 +6,13 @@ use crate::{
     restore::{report::Report, sources::HistorySources},
     snapshot::{
         disk,
-        tests::{HIGH_ORIGIN, Place},
+        tests::{HIGH_ORIGIN, Workdir},
     },
 };
 
 #[tokio::test]
 async fn a_restart_counts_history_and_targets_from_the_origin() {
-    let place = Place::above(HIGH_ORIGIN, 3);
+    let place = Workdir::above(HIGH_ORIGIN, 3);
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
     let disk = Disk {
         name: "node1".to_owned(),

@@ -14,7 +14,7 @@ fn table(total: usize) -> Arc<Connections> {
     })
 }
 
-fn is_closed(place: &Place) -> bool {
+fn is_closed(place: &ConnectionPermit) -> bool {
     place.connection.slot.evicted.is_cancelled()
 }
 
@@ -37,11 +37,11 @@ fn idle_connections_make_room_and_busy_ones_stay() {
 #[test]
 fn anonymous_ones_push_out_their_own_and_trusted_ones_stay() {
     let table = table(16);
-    let trusted: Vec<Place> = (0..3).filter_map(|_| table.admit(HERE)).collect();
+    let trusted: Vec<ConnectionPermit> = (0..3).filter_map(|_| table.admit(HERE)).collect();
     trusted.iter().for_each(|place| place.connection.trust());
     let busy = table.admit(HERE).unwrap();
     let stream = busy.connection.busy();
-    let mut crowd: Vec<Place> = (0..100).filter_map(|_| table.admit(HERE)).collect();
+    let mut crowd: Vec<ConnectionPermit> = (0..100).filter_map(|_| table.admit(HERE)).collect();
     assert_eq!(crowd.len(), 100, "each newcomer is let in");
     let left = crowd.iter().filter(|place| !is_closed(place)).count();
     assert_eq!(left, 4, "one address has a quarter");
@@ -63,7 +63,7 @@ fn anonymous_ones_push_out_their_own_and_trusted_ones_stay() {
 #[test]
 fn trusted_ones_make_room_at_last_and_busy_ones_never() {
     let table = table(4);
-    let places: Vec<Place> = (0..4).filter_map(|_| table.admit(HERE)).collect();
+    let places: Vec<ConnectionPermit> = (0..4).filter_map(|_| table.admit(HERE)).collect();
     assert_eq!(places.iter().filter(|place| is_closed(place)).count(), 3);
     drop(places);
     let mut places = Vec::new();
@@ -87,7 +87,7 @@ fn trusted_ones_make_room_at_last_and_busy_ones_never() {
 #[test]
 fn the_body_that_arrives_longest_makes_room() {
     let table = table(16);
-    let places: Vec<Place> = (0..3).filter_map(|_| table.admit(THERE)).collect();
+    let places: Vec<ConnectionPermit> = (0..3).filter_map(|_| table.admit(THERE)).collect();
     let bodies: Vec<ReadingBody> = places.iter().map(|p| p.connection.reading_body()).collect();
     let own = &places[0].connection;
     assert!(own.close_slowest_body());
@@ -100,7 +100,7 @@ fn the_body_that_arrives_longest_makes_room() {
 fn busy_connections_of_one_address_shut_no_other_out() {
     let table = Connections::new(ConnectionLimits::total(8));
     let all_it_can = |address| {
-        let busy = |place: Place| (place.connection.busy(), place);
+        let busy = |place: ConnectionPermit| (place.connection.busy(), place);
         (0..20)
             .filter_map(|_| table.admit(address).map(busy))
             .collect::<Vec<_>>()

@@ -17,7 +17,7 @@ pub struct SocketPlaces {
 
 /// The place of a connection, which is free again once this is dropped.
 #[derive(Debug)]
-pub struct SocketPlace {
+pub struct SocketPermit {
     places: Arc<SocketPlaces>,
     address: IpAddr,
 }
@@ -30,7 +30,7 @@ impl SocketPlaces {
     }
 
     /// Takes a place for a client; `None` when there is none for its address.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<SocketPlace> {
+    pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<SocketPermit> {
         let mut taken = self.taken.lock();
         let here = taken.get(&address).copied().unwrap_or_default();
         // As many as an address may have of the connections. Clients behind one proxy share them.
@@ -40,11 +40,11 @@ impl SocketPlaces {
         }
         taken.insert(address, here + 1);
         let places = Arc::clone(self);
-        Some(SocketPlace { places, address })
+        Some(SocketPermit { places, address })
     }
 }
 
-impl Drop for SocketPlace {
+impl Drop for SocketPermit {
     fn drop(&mut self) {
         let mut taken = self.places.taken.lock();
         if let Some(here) = taken.get_mut(&self.address) {
@@ -64,9 +64,9 @@ mod tests {
     fn one_address_leaves_places_to_others() {
         let places = SocketPlaces::new(16);
         let (greedy, honest) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
-        let mut held: Vec<SocketPlace> = std::iter::from_fn(|| places.take(greedy)).collect();
+        let mut held: Vec<SocketPermit> = std::iter::from_fn(|| places.take(greedy)).collect();
         assert_eq!(held.len(), 14);
-        let others: Vec<SocketPlace> = std::iter::from_fn(|| places.take(honest)).collect();
+        let others: Vec<SocketPermit> = std::iter::from_fn(|| places.take(honest)).collect();
         assert_eq!(others.len(), 2);
         held.pop();
         assert!(places.take(honest).is_some(), "a place is free again");

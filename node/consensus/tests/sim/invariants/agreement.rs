@@ -6,7 +6,7 @@ use axolotl_consensus::{HeightStart, Message, message::Payload};
 use super::{Invariant, Traces};
 use crate::sim::ledger::{Chain, Stored};
 
-type Place = (Epoch, Height, Round, Hash);
+type DecisionKey = (Epoch, Height, Round, Hash);
 
 /// No two blocks of one height are ever final: neither stored by an honest node, nor precommitted by a quorum, even
 /// if no node ever sees all of those votes.
@@ -14,7 +14,7 @@ type Place = (Epoch, Height, Round, Hash);
 pub(crate) struct Agreement {
     decided: BTreeMap<Height, (usize, Hash)>,
     quorums: BTreeMap<Epoch, usize>,
-    precommits: BTreeMap<Place, BTreeSet<PublicKey>>,
+    precommits: BTreeMap<DecisionKey, BTreeSet<PublicKey>>,
 }
 
 impl Agreement {

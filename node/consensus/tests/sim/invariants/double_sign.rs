@@ -8,12 +8,12 @@ use axolotl_consensus::{
 
 use super::{Invariant, Traces};
 
-type Place = (PublicKey, Epoch, Height, Round, MessageKind);
+type SigningSlotKey = (PublicKey, Epoch, Height, Round, MessageKind);
 
 /// No honest key signs two different statements for one place of the protocol, also across crashes.
 #[derive(Default)]
 pub(crate) struct DoubleSign {
-    signed: BTreeMap<Place, (Option<Hash>, Option<Round>)>,
+    signed: BTreeMap<SigningSlotKey, (Option<Hash>, Option<Round>)>,
 }
 
 impl Invariant for DoubleSign {

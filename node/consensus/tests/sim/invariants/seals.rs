@@ -6,13 +6,13 @@ use axolotl_consensus::{Message, MessageKind, message::Payload};
 use super::Invariant;
 use crate::sim::ledger::key;
 
-type Place = (usize, Epoch, Height, Round, MessageKind);
+type SentVoteKey = (usize, Epoch, Height, Round, MessageKind);
 
 /// Nobody signs in an epoch that it has sealed. Sending earlier signatures again is harmless.
 #[derive(Default)]
 pub(crate) struct Seals {
     sealed: BTreeMap<usize, Epoch>,
-    signed: BTreeSet<Place>,
+    signed: BTreeSet<SentVoteKey>,
 }
 
 impl Invariant for Seals {

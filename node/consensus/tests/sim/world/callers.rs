@@ -15,7 +15,7 @@ use axolotl_common::{
 use axolotl_consensus::{LastVote, agent::Unfitness};
 use axolotl_registry_core::{
     Sent, Signed,
-    instance::{Crash, Exit, Found, Instance, Origin},
+    instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance},
 };
 
 use super::World;
@@ -54,7 +54,7 @@ impl World {
             return Ok(());
         }
         process.machine = Some(machine.clone());
-        let found = self.nodes.iter().map(|node| Found {
+        let found = self.nodes.iter().map(|node| ListedInstance {
             instance: Instance {
                 node: NodeId::numbered(node.number as u64 + 1),
                 generation: 0,
@@ -63,7 +63,7 @@ impl World {
                 public_rpc_url: None,
                 machine: None,
             },
-            origin: Origin::Given,
+            origin: InstanceOrigin::Given,
             ended: match machine.contains_key(&node.number) {
                 true => None,
                 // A forecast is about nodes that vanish. After a crash the registry counts on a restart.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use axolotl_common::Epoch;
-use axolotl_registry_core::instance::Command;
+use axolotl_registry_core::instance::RuntimeCommand;
 
 use super::{World, fleet::number};
 use crate::sim::{invariants::Violation, net::Micros, node::Reply};
@@ -25,9 +25,9 @@ impl World {
     }
 
     /// Whether the runtime carries out a command of a registry.
-    pub(super) fn takes(&self, slot: usize, command: &Command) -> bool {
+    pub(super) fn takes(&self, slot: usize, command: &RuntimeCommand) -> bool {
         let is_blocked = match command {
-            Command::Spawn(spec) => {
+            RuntimeCommand::Spawn(spec) => {
                 self.machine.is_refusing || self.machine.mistaken.contains(&number(&spec.node))
             }
             _ => false,

@@ -11,7 +11,8 @@ use axolotl_common::{
 use axolotl_registry_core::{
     features::upgrades::types::Upgrade,
     instance::{
-        Capabilities, Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec,
+        Capabilities, Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
+        RuntimeCommand, SpawnSpec,
     },
     plan::Action,
     reason::Stop,
@@ -63,7 +64,7 @@ impl World {
                 let hosted = Hosted::new(fleet.origin, 1);
                 self.machine.hosted.insert(node, hosted);
                 self.machine.made.insert(node);
-                if fleet.origin == Origin::Registry {
+                if fleet.origin == InstanceOrigin::Registry {
                     let record = ManagedRecord {
                         leader: node == 0,
                         generation: 1,
@@ -89,10 +90,10 @@ impl World {
         })
     }
 
-    fn found(&self, node: usize) -> Option<Found> {
+    fn found(&self, node: usize) -> Option<ListedInstance> {
         let hosted = self.machine.hosted.get(&node)?;
         let runs = self.seems_up(node);
-        Some(Found {
+        Some(ListedInstance {
             instance: self.instance(node)?,
             origin: hosted.origin,
             ended: (!runs).then(|| hosted.exit.clone()),
@@ -143,7 +144,7 @@ impl World {
 
     fn look_at_instances(&mut self, which: Reply, missed: bool) -> Result<(), Violation> {
         let nodes = self.machine.hosted.keys();
-        let found: Vec<Found> = nodes.filter_map(|node| self.found(*node)).collect();
+        let found: Vec<ListedInstance> = nodes.filter_map(|node| self.found(*node)).collect();
         let data = self.chain_data();
         let doubles = self.input(which, false, |core, at| {
             core.runtime().set_nodes_with_data(data);
@@ -182,7 +183,7 @@ impl World {
                 }
                 self.check_call(which, command)?;
             }
-            if let Some(Some(Command::Stop(instance))) = &command {
+            if let Some(Some(RuntimeCommand::Stop(instance))) = &command {
                 self.check_restart(which, instance)?;
             }
             let (Some(Some(command)), Some(process)) = (command, self.process(which)) else {
@@ -201,31 +202,39 @@ impl World {
     }
 
     /// Performs or fails an action of the runtime; the registry may be dead by now.
-    pub(super) fn command(&mut self, which: Reply, command: Command) -> Result<(), Violation> {
+    pub(super) fn command(
+        &mut self,
+        which: Reply,
+        command: RuntimeCommand,
+    ) -> Result<(), Violation> {
         self.digest.add(self.now, which.slot, &command);
 
         let waits = self.process(which).is_some();
         let arrived = waits || self.rng.random_bool(0.5);
         let is_done = arrived && self.takes(which.slot, &command);
         // To the next registry, a stop that outlives a shutdown looks like a person's.
-        if self.machine.is_unattended && !waits && is_done && matches!(command, Command::Stop(_)) {
+        if self.machine.is_unattended
+            && !waits
+            && is_done
+            && matches!(command, RuntimeCommand::Stop(_))
+        {
             self.machine.reasons += 1;
         }
         match (command, is_done) {
-            (Command::Spawn(spec), true) => {
+            (RuntimeCommand::Spawn(spec), true) => {
                 let instance = self.spawn(&spec)?;
                 self.input(which, false, |core, at| {
                     core.runtime().spawned(at, instance)
                 })?;
             }
-            (Command::Spawn(SpawnSpec { node, .. }), false) => {
+            (RuntimeCommand::Spawn(SpawnSpec { node, .. }), false) => {
                 self.input(which, false, |core, at| {
                     core.runtime().spawn_failed(at, &node, no_answer())
                 })?;
             }
-            (Command::Stop(instance), true) => self.stop_instance(&instance),
-            (Command::Remove { node, .. }, true) if !self.lasting.kill(number(&node)) => {}
-            (Command::Remove { node, running }, true) => {
+            (RuntimeCommand::Stop(instance), true) => self.stop_instance(&instance),
+            (RuntimeCommand::Remove { node, .. }, true) if !self.lasting.kill(number(&node)) => {}
+            (RuntimeCommand::Remove { node, running }, true) => {
                 if let Some(instance) = running {
                     self.stop_instance(&instance);
                 }
@@ -234,24 +243,24 @@ impl World {
                     core.runtime().removed(at, &node, true)
                 })?;
             }
-            (Command::DestroyKey(node), true) => {
+            (RuntimeCommand::DestroyKey(node), true) => {
                 self.count("key destroyed");
                 self.machine.keyless.insert(number(&node));
                 self.input(which, false, |core, at| {
                     core.runtime().key_destroyed(at, &node)
                 })?;
             }
-            (Command::Erase(node), true) => {
+            (RuntimeCommand::Erase(node), true) => {
                 self.erase(&node);
                 self.machine.retained.remove(&number(&node));
                 self.input(which, false, |core, at| core.runtime().erased(at, &node))?;
             }
-            (Command::DestroyKey(node) | Command::Erase(node), false) => {
+            (RuntimeCommand::DestroyKey(node) | RuntimeCommand::Erase(node), false) => {
                 self.input(which, false, |core, at| {
                     core.runtime().disposal_failed(at, &node)
                 })?;
             }
-            (Command::Stop(_) | Command::Remove { .. }, false) => {}
+            (RuntimeCommand::Stop(_) | RuntimeCommand::Remove { .. }, false) => {}
         }
         if let Some(process) = self.process(which) {
             process.is_busy = false;
@@ -272,7 +281,7 @@ impl World {
                 self.make(node)?;
                 self.put_into_zone(node, spec);
             }
-            let hosted = Hosted::new(Origin::Registry, spec.generation);
+            let hosted = Hosted::new(InstanceOrigin::Registry, spec.generation);
             self.machine.hosted.insert(node, hosted);
         }
         if let Some(hosted) = self.machine.hosted.get_mut(&node)
@@ -360,7 +369,7 @@ impl World {
     fn remove(&mut self, label: &NodeId) -> Result<(), Violation> {
         let node = number(label);
         let hosted = self.machine.hosted.get(&node);
-        if hosted.is_some_and(|hosted| hosted.origin == Origin::Given) {
+        if hosted.is_some_and(|hosted| hosted.origin == InstanceOrigin::Given) {
             let what = format!("the registry removes {label}, which it did not make");
             self.broken("origin", what)?;
         }
@@ -427,7 +436,7 @@ impl World {
         let before = std::mem::replace(&mut process.reported, now.clone());
         let mut changes = Vec::new();
         for (node, (boot, _)) in before.iter().filter(|(node, _)| !now.contains_key(node)) {
-            changes.push(Change::Removed {
+            changes.push(RuntimeChange::Removed {
                 node: label(*node),
                 token: boot.to_string(),
             });
@@ -440,8 +449,8 @@ impl World {
                 continue;
             };
             changes.push(match found.ended.clone() {
-                None => Change::Started(found),
-                Some(exit) => Change::Ended {
+                None => RuntimeChange::Started(found),
+                Some(exit) => RuntimeChange::Ended {
                     node: label(*node),
                     token: state.0.to_string(),
                     exit,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
     features::history::types::KeptStep,
-    instance::{Command, Instance, ManagedRecord, Origin},
+    instance::{Instance, InstanceOrigin, ManagedRecord, RuntimeCommand},
     stored::Write,
 };
 
@@ -22,13 +22,13 @@ pub(super) struct LateCalls {
     pub(super) strays: BTreeSet<usize>,
 }
 
-fn cue_of(call: &Command) -> Cue {
+fn cue_of(call: &RuntimeCommand) -> Cue {
     match call {
-        Command::Spawn(_) => Cue::Spawn,
-        Command::Stop(_) => Cue::Stop,
-        Command::Remove { .. } => Cue::Remove,
-        Command::DestroyKey(_) => Cue::DestroyKey,
-        Command::Erase(_) => Cue::Erase,
+        RuntimeCommand::Spawn(_) => Cue::Spawn,
+        RuntimeCommand::Stop(_) => Cue::Stop,
+        RuntimeCommand::Remove { .. } => Cue::Remove,
+        RuntimeCommand::DestroyKey(_) => Cue::DestroyKey,
+        RuntimeCommand::Erase(_) => Cue::Erase,
     }
 }
 
@@ -51,15 +51,23 @@ impl World {
     }
 
     /// Returns whether a process is paused between the check of its guards and this call.
-    pub(super) fn is_held_back(&mut self, which: Reply, call: &Command) -> Result<bool, Violation> {
+    pub(super) fn is_held_back(
+        &mut self,
+        which: Reply,
+        call: &RuntimeCommand,
+    ) -> Result<bool, Violation> {
         self.give_cue(cue_of(call))?;
         Ok(self.hold_call(which, call))
     }
 
     /// Makes the call of a process that has woken.
-    pub(super) fn call_late(&mut self, which: Reply, call: Command) -> Result<(), Violation> {
+    pub(super) fn call_late(
+        &mut self,
+        which: Reply,
+        call: RuntimeCommand,
+    ) -> Result<(), Violation> {
         self.count(format!("late call: {:?}", cue_of(&call)));
-        if let Command::Spawn(spec) = &call
+        if let RuntimeCommand::Spawn(spec) = &call
             && self.takes(which.slot, &call)
             && self.machine.removed.remove(&number(&spec.node))
         {
@@ -73,21 +81,25 @@ impl World {
     }
 
     /// Checks that the store holds the intent behind a destructive call.
-    pub(super) fn check_call(&mut self, which: Reply, call: &Command) -> Result<(), Violation> {
+    pub(super) fn check_call(
+        &mut self,
+        which: Reply,
+        call: &RuntimeCommand,
+    ) -> Result<(), Violation> {
         let Some(store) = self.process(which).map(|process| process.store) else {
             return Ok(());
         };
         let stored = &self.stores[store].stored;
         let ordered = |node| stored.kept.get(node).and_then(|data| data.ordered);
         let is_stored = match call {
-            Command::Spawn(_) | Command::Stop(_) => true,
-            Command::Remove { node, .. } => {
+            RuntimeCommand::Spawn(_) | RuntimeCommand::Stop(_) => true,
+            RuntimeCommand::Remove { node, .. } => {
                 let doomed = self.setup.plan.replicated.then(|| node.clone());
                 self.late_calls.doomed.extend(doomed);
                 stored.managed[node].removing.is_some()
             }
-            Command::DestroyKey(node) => ordered(node) == Some(KeptStep::DestroyKey),
-            Command::Erase(node) => ordered(node) == Some(KeptStep::Erase),
+            RuntimeCommand::DestroyKey(node) => ordered(node) == Some(KeptStep::DestroyKey),
+            RuntimeCommand::Erase(node) => ordered(node) == Some(KeptStep::Erase),
         };
         match is_stored {
             true => Ok(()),
@@ -129,7 +141,7 @@ impl World {
                 let is_revived = |new: &&ManagedRecord| {
                     stored.managed.get(&new.label).is_some_and(|old| {
                         // Compose containers have no generations: their late start is one by hand.
-                        old.origin == Origin::Registry
+                        old.origin == InstanceOrigin::Registry
                             && old.stopped.is_some()
                             && new.stopped.is_none()
                             && generation(new) < generation(old)

@@ -60,7 +60,7 @@ use axolotl_common::{
 use axolotl_consensus::{
     Input, SignedHeartbeat, Testimony, TimerId, TimerKind, agent::AgentEffect,
 };
-use axolotl_registry_core::instance::{Change, Command};
+use axolotl_registry_core::instance::{RuntimeChange, RuntimeCommand};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -245,12 +245,12 @@ enum Event {
     /// The runtime starts an action of the registry.
     Command {
         which: Reply,
-        command: Box<Command>,
+        command: Box<RuntimeCommand>,
     },
     /// The runtime reports a change.
     Change {
         which: Reply,
-        change: Box<Change>,
+        change: Box<RuntimeChange>,
     },
     /// An operator checks the registry.
     Operator,

@@ -5,7 +5,7 @@ use axolotl_registry_core::{
     instance::{Exit, ManagedRecord},
     plan::Action,
     stored::{Stored, Write},
-    types::ledger::Provenance,
+    types::recovery_state::StoreProvenance,
 };
 
 use super::{
@@ -75,7 +75,7 @@ impl World {
         if is_proper && let Some((start, _)) = stored.starts.pop_last() {
             stored.ledger = stored.ledger.without(start);
         }
-        stored.ledger.provenance = Provenance::Restored;
+        stored.ledger.provenance = StoreProvenance::Restored;
         backup.copied = true;
         self.stores[1] = backup;
     }

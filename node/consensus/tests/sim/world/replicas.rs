@@ -8,9 +8,9 @@ use std::time::Duration;
 use axolotl_common::recovery::Ballot;
 use axolotl_registry_core::{
     Effect, Now,
-    instance::Command,
+    instance::RuntimeCommand,
     kernel::failover::{Guard, Revision, StorePosition, Term, WRITE_INTERVAL, Witness},
-    types::ledger::Provenance,
+    types::recovery_state::StoreProvenance,
 };
 use rand::Rng;
 
@@ -80,7 +80,7 @@ struct Paused {
     store: Store,
     until: Micros,
     effects: Vec<Effect>,
-    call: Option<Command>,
+    call: Option<RuntimeCommand>,
 }
 
 #[derive(Default)]
@@ -316,7 +316,7 @@ impl World {
     }
 
     /// Keeps the call of a process, if it is paused. Returns whether it is.
-    pub(super) fn hold_call(&mut self, which: Reply, call: &Command) -> bool {
+    pub(super) fn hold_call(&mut self, which: Reply, call: &RuntimeCommand) -> bool {
         let paused = self.replicas.paused(which);
         paused.map(|own| own.call = Some(call.clone())).is_some()
     }
@@ -393,7 +393,7 @@ impl World {
                 if let Some((start, _)) = stored.starts.pop_last() {
                     stored.ledger = stored.ledger.without(start);
                 }
-                stored.ledger.provenance = Provenance::Restored;
+                stored.ledger.provenance = StoreProvenance::Restored;
             }
             ReplicaFault::On(cue, faults) => self.late_calls.cues.push((cue, faults)),
         }

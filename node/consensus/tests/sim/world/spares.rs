@@ -2,7 +2,7 @@
 
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
-    instance::Origin,
+    instance::InstanceOrigin,
     plan::{Action, Need, Plan, SeatChange, Waiting},
 };
 
@@ -62,8 +62,10 @@ impl World {
             let runs = self.nodes[**node].running.is_some();
             runs && !members.contains(node) && !self.machine.observers.contains(node)
         });
-        let origins: Vec<Origin> = idle.map(|(_, hosted)| hosted.origin).collect();
-        let made = origins.iter().filter(|origin| **origin == Origin::Registry);
+        let origins: Vec<InstanceOrigin> = idle.map(|(_, hosted)| hosted.origin).collect();
+        let made = origins
+            .iter()
+            .filter(|origin| **origin == InstanceOrigin::Registry);
         made.count() <= spares && origins.len() >= spares
     }
 }

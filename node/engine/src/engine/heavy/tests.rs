@@ -1,7 +1,7 @@
 use alloy_primitives::{Address, U256};
 use axolotl_common::{EpochRecord, QuorumRule};
 use axolotl_consensus::Message;
-use axolotl_txpool::{Origin, SenderState, TxPoolLimits};
+use axolotl_txpool::{SenderState, TxOrigin, TxPoolLimits};
 
 use super::*;
 use crate::test_chain::{Call, member, spec};
@@ -23,7 +23,7 @@ fn setup(n: u8) -> (ValidatorSet, TxPool, B256) {
         balance: U256::MAX >> 1,
         ..SenderState::default()
     };
-    txpool.add(tx.clone(), Origin::Peer, sender).unwrap();
+    txpool.add(tx.clone(), TxOrigin::Peer, sender).unwrap();
     (validators, txpool, tx.hash())
 }
 

@@ -49,8 +49,8 @@ fn request(action: &Action) -> (RequestId, PublicKey, u64, u32) {
 }
 
 /// A state at height 0 that has just asked peer 1 for blocks 1 to `count`.
-fn asked(count: u64) -> (State, RequestId) {
-    let mut state = State::new(Height(0));
+fn asked(count: u64) -> (SyncState, RequestId) {
+    let mut state = SyncState::new(Height(0));
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(count)));
     let (id, whom, from, asked) = request(&actions[0]);
     assert_eq!((whom, from, u64::from(asked)), (peer(1), 1, count));
@@ -60,7 +60,7 @@ fn asked(count: u64) -> (State, RequestId) {
 #[test]
 fn a_claim_of_any_height_is_a_claim_and_no_more() {
     for claim in [axolotl_common::ids::MAX_HEIGHT, u64::MAX] {
-        let mut state = State::new(Height(5));
+        let mut state = SyncState::new(Height(5));
         state.step(ms(0), Input::Behind(Height(claim)));
         let actions = state.step(ms(600), Input::Claim(peer(1), Height(claim)));
         assert_eq!(request(&actions[0]), (0, peer(1), 6, 128), "{actions:?}");
@@ -70,7 +70,7 @@ fn a_claim_of_any_height_is_a_claim_and_no_more() {
 
 #[test]
 fn far_behind_it_fetches_from_several_peers_at_once_and_applies_in_order() {
-    let mut state = State::new(Height(0));
+    let mut state = SyncState::new(Height(0));
     let mut open = Vec::new();
     for n in 1..=2 {
         open.extend(state.step(ms(0), Input::Claim(peer(n), Height(512))));
@@ -106,7 +106,7 @@ fn far_behind_it_fetches_from_several_peers_at_once_and_applies_in_order() {
 
 #[test]
 fn a_few_blocks_behind_it_leaves_consensus_a_moment() {
-    let mut state = State::new(Height(10));
+    let mut state = SyncState::new(Height(10));
     assert!(
         state
             .step(ms(0), Input::Claim(peer(1), Height(12)))
@@ -121,7 +121,7 @@ fn a_few_blocks_behind_it_leaves_consensus_a_moment() {
 
 #[test]
 fn a_hint_of_consensus_makes_it_hurry_and_ask_for_statuses() {
-    let mut state = State::new(Height(10));
+    let mut state = SyncState::new(Height(10));
     state.step(ms(0), Input::Claim(peer(1), Height(11)));
     assert!(state.step(ms(50), Input::Behind(Height(14))).is_empty());
     let actions = state.step(ms(100), Input::Tick);
@@ -227,13 +227,13 @@ fn what_consensus_commits_is_not_applied_again() {
 
 #[test]
 fn alone_it_is_not_caught_up() {
-    let state = State::new(Height(5));
+    let state = SyncState::new(Height(5));
     assert!(!state.status(ms(0)).caught_up());
 }
 
 #[test]
 fn big_blocks_are_not_hoarded() {
-    let mut state = State::new(Height(0));
+    let mut state = SyncState::new(Height(0));
     let mut open: VecDeque<_> = VecDeque::new();
     for n in 1..=8 {
         open.extend(state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
@@ -252,7 +252,7 @@ fn big_blocks_are_not_hoarded() {
 
 #[test]
 fn refused_batches_do_not_raise_the_bound_on_bytes() {
-    let mut state = State::new(Height(0));
+    let mut state = SyncState::new(Height(0));
     let claims = (1..=40).flat_map(|n| state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
     let mut actions: Vec<_> = claims.collect();
     // A short answer splits the first range, and its refusal puts the front part back.
@@ -310,7 +310,7 @@ enum Pending {
 }
 
 struct World {
-    state: State,
+    state: SyncState,
     now: Duration,
     tip: u64,
     peers: Vec<(PublicKey, Kind, u64)>,
@@ -415,7 +415,7 @@ proptest! {
         choices in prop::collection::vec((0..8usize, any::<usize>(), 0..200u64), 200),
     ) {
         let mut world = World {
-            state: State::new(Height(0)),
+            state: SyncState::new(Height(0)),
             now: Duration::ZERO,
             tip: 0,
             peers: vec![(peer(100), Kind::Honest, head)],
@@ -472,7 +472,7 @@ proptest! {
 
 #[test]
 fn blocks_are_asked_of_peers_that_hold_them() {
-    let mut state = State::new(Height(0));
+    let mut state = SyncState::new(Height(0));
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(0)));
     assert!(actions.is_empty());
     state.step(ms(0), Input::Oldest(peer(1), Height(50)));
@@ -483,8 +483,8 @@ fn blocks_are_asked_of_peers_that_hold_them() {
 }
 
 /// A state that may copy, and what it does when a peer claims this height.
-fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (State, Vec<Action>) {
-    let mut state = State::new(Height(tip)).copying(mode, Origin::ZERO);
+fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (SyncState, Vec<Action>) {
+    let mut state = SyncState::new(Height(tip)).copying(mode, Origin::ZERO);
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(claim)));
     (state, actions)
 }
@@ -526,7 +526,7 @@ fn far_behind_it_copies_the_state_of_a_peer() {
 
 /// Brings a node to the head of a peer whose blocks used so much gas each, and whose checkpoint is at `served`. One
 /// range arrives at a time. Returns the number of blocks that the node executed.
-fn executed(state: &mut State, gas: &[u64], served: Option<u64>) -> usize {
+fn executed(state: &mut SyncState, gas: &[u64], served: Option<u64>) -> usize {
     let loaded = |height: u64| {
         let mut content = Block::default();
         content.header.gas_used = gas[height as usize - 1];
@@ -577,7 +577,7 @@ fn a_new_node_does_not_execute_a_short_chain_of_busy_blocks() {
         (SyncMode::Auto, 5, &[BUSY; 500], Some(498), 495),
         (SyncMode::Full, 0, &[BUSY; 500], Some(498), 500),
     ] {
-        let mut state = State::new(Height(tip)).copying(mode, Origin::ZERO);
+        let mut state = SyncState::new(Height(tip)).copying(mode, Origin::ZERO);
         let found = executed(&mut state, gas, served);
         assert_eq!(found, expected, "{mode:?} from {tip}, {served:?}");
     }
@@ -595,7 +595,7 @@ proptest! {
         let gas = stretches.iter().flat_map(|(blocks, gas)| vec![*gas; *blocks]);
         let gas: Vec<u64> = gas.collect();
         let served = served.map(|index| index.index(gas.len()) as u64 + 1);
-        let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+        let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
         let count = executed(&mut state, &gas, served);
         prop_assert!(count == gas.len() || gas.iter().sum::<u64>() >= FRESH_GAS);
     }
@@ -603,7 +603,7 @@ proptest! {
 
 #[test]
 fn a_node_that_has_caught_up_once_is_not_new() {
-    let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+    let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
     assert_eq!(executed(&mut state, &[BUSY; 10], Some(9)), 10);
     assert_eq!(executed(&mut state, &[BUSY; 500], Some(498)), 490);
 }
@@ -648,7 +648,7 @@ fn without_a_state_it_asks_the_other_peers_and_then_fetches_blocks_for_a_while()
 #[test]
 fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
     for mode in [SyncMode::Auto, SyncMode::Full] {
-        let mut state = State::new(Height(0)).copying(mode, Origin::ZERO);
+        let mut state = SyncState::new(Height(0)).copying(mode, Origin::ZERO);
         state.step(ms(0), Input::Claim(peer(1), Height(0)));
         state.step(ms(0), Input::Oldest(peer(1), Height(50)));
         assert_eq!(state.step(ms(0), Input::Claim(peer(1), Height(100))), []);
@@ -665,7 +665,7 @@ fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
 
 #[test]
 fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_block_before() {
-    let mut state = State::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+    let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
     state.note_state(true);
     assert!(state.status(ms(0)).syncing, "with nobody to ask, too");
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(20)));
@@ -685,7 +685,7 @@ fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_b
 
 #[test]
 fn sync_rests_only_while_no_block_is_missing() {
-    let mut state = State::new(Height(5));
+    let mut state = SyncState::new(Height(5));
     for (input, rests) in [
         (Input::Claim(peer(1), Height(5)), true),
         (Input::Claim(peer(1), Height(6)), false),

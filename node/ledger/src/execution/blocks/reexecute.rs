@@ -6,7 +6,8 @@ use super::{Key, Run, compare};
 use crate::{
     block::Block,
     execution::{
-        ExecutionError, InvalidBlock, RequestFault, Unlimited, evm::Refusal, schedules::Schedules,
+        ExecutionError, InvalidBlock, RequestFault, Unlimited, evm::EvmRejection,
+        schedules::Schedules,
     },
     genesis::ChainSpec,
     receipts::Receipt,
@@ -42,12 +43,12 @@ pub fn reexecute_block(
     for (index, tx) in block.transactions.iter().enumerate() {
         // One that is left out shows in the gas used.
         run.transact(tx).map_err(|refusal| match refusal {
-            Refusal::Transaction(why) => {
+            EvmRejection::Transaction(why) => {
                 let (hash, why) = (tx.hash(), Box::new(why));
                 ExecutionError::Invalid(InvalidBlock::Transaction { index, hash, why })
             }
-            Refusal::State(error) => ExecutionError::State(error),
-            Refusal::Interrupted => ExecutionError::Interrupted,
+            EvmRejection::State(error) => ExecutionError::State(error),
+            EvmRejection::Interrupted => ExecutionError::Interrupted,
         })?;
     }
     let mut expected = header.clone();

@@ -9,7 +9,7 @@ use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
 use axolotl_cores::Cores;
 
 use super::{
-    BUCKET_LEAVES, Branch, Change, Child, Leaf, Stored, Value, child_prefix, common_nibbles,
+    BUCKET_LEAVES, Branch, Child, Leaf, LeafChange, Stored, Value, child_prefix, common_nibbles,
     hasher::Hasher, nibble, prefix_of, read_branch, read_bucket,
 };
 use crate::state::StateError;
@@ -37,7 +37,7 @@ pub(in crate::state) struct Updated {
 /// When the trie cannot be read, or a branch that must be there is not.
 pub(in crate::state) fn update<V: Value>(
     trie: &dyn Stored<V>,
-    changes: &[Change<V>],
+    changes: &[LeafChange<V>],
     cores: Cores,
 ) -> Result<Updated, StateError> {
     let mut branches = Vec::new();
@@ -191,7 +191,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         &mut self,
         prefix: Nibbles,
         branch: Arc<Branch>,
-        changes: &[Change<V>],
+        changes: &[LeafChange<V>],
         cores: Cores,
     ) -> Result<Subtrie<V>, StateError> {
         let depth = prefix.len();
@@ -199,7 +199,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         for (nibble, child) in branch.children() {
             parts[usize::from(nibble)] = Some(Part::Kept(child));
         }
-        let place = |group: &[Change<V>]| usize::from(nibble(&group[0].0, depth));
+        let place = |group: &[LeafChange<V>]| usize::from(nibble(&group[0].0, depth));
         let groups = changes.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth));
         let cores = cores.for_work(changes.len(), KEYS_PER_CORE);
         if cores == Cores::ONE {
@@ -233,7 +233,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         &mut self,
         prefix: Nibbles,
         branch: &Branch,
-        changes: &[Change<V>],
+        changes: &[LeafChange<V>],
     ) -> Result<Subtrie<V>, StateError> {
         let nibble = nibble(&changes[0].0, prefix.len());
         let below = child_prefix(&prefix, nibble);
@@ -251,7 +251,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         &mut self,
         prefix: Nibbles,
         leaves: Vec<Leaf<V>>,
-        changes: &[Change<V>],
+        changes: &[LeafChange<V>],
     ) -> Result<Subtrie<V>, StateError> {
         self.build(prefix, &merge(leaves, changes))
     }
@@ -349,10 +349,10 @@ pub(super) fn read_subtrie<V: Value>(
 }
 
 /// Merges changes into leaves; both ascend.
-fn merge<V: Value>(before: Vec<Leaf<V>>, changes: &[Change<V>]) -> Vec<Leaf<V>> {
+fn merge<V: Value>(before: Vec<Leaf<V>>, changes: &[LeafChange<V>]) -> Vec<Leaf<V>> {
     let mut after = Vec::with_capacity(before.len() + changes.len());
     let mut changes = changes.iter().peekable();
-    let put = |after: &mut Vec<Leaf<V>>, (key, value): &Change<V>| {
+    let put = |after: &mut Vec<Leaf<V>>, (key, value): &LeafChange<V>| {
         after.extend(value.clone().map(|value| (*key, value)));
     };
     for leaf in before {

@@ -12,7 +12,7 @@ fn transfer(from: u8, nonce: u64) -> Tx {
     tx(from, nonce, 9 * GWEI, GWEI)
 }
 
-fn add(pool: &mut Pool, origin: Origin, from: u8, nonce: u64) -> Result<Added, TxPoolError> {
+fn add(pool: &mut Pool, origin: TxOrigin, from: u8, nonce: u64) -> Result<Added, TxPoolError> {
     pool.add(transfer(from, nonce), origin, rich(0))
 }
 
@@ -21,14 +21,20 @@ fn clients_that_send_on_after_a_refusal_do_not_fill_the_pool() {
     // Four places for executable transactions, and four for others.
     let mut pool = Pool::new(limits(16), BASE_FEE);
     for nonce in 1..=4 {
-        add(&mut pool, Origin::Local, 0, nonce).unwrap();
+        add(&mut pool, TxOrigin::Local, 0, nonce).unwrap();
     }
-    assert_eq!(add(&mut pool, Origin::Local, 0, 5), Err(TxPoolError::Full));
-    assert_eq!(add(&mut pool, Origin::Local, 1, 1), Err(TxPoolError::Full));
+    assert_eq!(
+        add(&mut pool, TxOrigin::Local, 0, 5),
+        Err(TxPoolError::Full)
+    );
+    assert_eq!(
+        add(&mut pool, TxOrigin::Local, 1, 1),
+        Err(TxPoolError::Full)
+    );
     // Others are served, and what a peer has accepted has a place.
-    add(&mut pool, Origin::Local, 1, 0).unwrap();
-    add(&mut pool, Origin::Peer, 2, 1).unwrap();
-    let closed = add(&mut pool, Origin::Local, 0, 0).unwrap();
+    add(&mut pool, TxOrigin::Local, 1, 0).unwrap();
+    add(&mut pool, TxOrigin::Peer, 2, 1).unwrap();
+    let closed = add(&mut pool, TxOrigin::Local, 0, 0).unwrap();
     assert_eq!(closed.promoted.len(), 5);
 }
 
@@ -37,14 +43,14 @@ fn queued_transactions_of_peers_make_room_before_those_of_clients() {
     let mut pool = Pool::new(limits(8), BASE_FEE);
     // The oldest and dearest one, which would stay longest among equals.
     let of_peer = tx(0, 1, 9 * GWEI, 5 * GWEI);
-    pool.add(of_peer.clone(), Origin::Peer, rich(0)).unwrap();
-    add(&mut pool, Origin::Local, 1, 1).unwrap();
-    add(&mut pool, Origin::Peer, 2, 1).unwrap();
+    pool.add(of_peer.clone(), TxOrigin::Peer, rich(0)).unwrap();
+    add(&mut pool, TxOrigin::Local, 1, 1).unwrap();
+    add(&mut pool, TxOrigin::Peer, 2, 1).unwrap();
     assert!(pool.adopt(&transfer(2, 1).hash()));
     for nonce in 0..5 {
-        add(&mut pool, Origin::Peer, 3, nonce).unwrap();
+        add(&mut pool, TxOrigin::Peer, 3, nonce).unwrap();
     }
-    let added = add(&mut pool, Origin::Peer, 4, 0).unwrap();
+    let added = add(&mut pool, TxOrigin::Peer, 4, 0).unwrap();
     assert_eq!(added.evicted, [of_peer]);
 }
 
@@ -52,10 +58,10 @@ fn queued_transactions_of_peers_make_room_before_those_of_clients() {
 fn only_old_transactions_behind_a_gap_expire() {
     let mut pool = Pool::new(limits(32), BASE_FEE);
     for nonce in [0, 2] {
-        add(&mut pool, Origin::Local, 0, nonce).unwrap();
+        add(&mut pool, TxOrigin::Local, 0, nonce).unwrap();
     }
     pool.expire(QUEUED_TTL);
-    add(&mut pool, Origin::Local, 0, 3).unwrap();
+    add(&mut pool, TxOrigin::Local, 0, 3).unwrap();
     pool.expire(2 * QUEUED_TTL - Duration::from_secs(1));
     assert_eq!(pool.len(), 3);
     pool.expire(2 * QUEUED_TTL);
@@ -93,8 +99,8 @@ fn the_room_follows_the_gas_limit_within_the_memory() {
     }
 }
 
-fn at(address: u8) -> Origin {
-    Origin::Client(Client {
+fn at(address: u8) -> TxOrigin {
+    TxOrigin::Client(Client {
         address: [10, 0, 0, address].into(),
         forwarded_for: None,
     })
@@ -111,7 +117,7 @@ fn roomy() -> Pool {
 }
 
 /// Sends a sender's nonces from `first` until one is refused, and returns how many were accepted.
-fn fill(pool: &mut Pool, origin: Origin, from: u8, first: u64) -> usize {
+fn fill(pool: &mut Pool, origin: TxOrigin, from: u8, first: u64) -> usize {
     let accepted = |nonce: &u64| add(pool, origin, from, *nonce).is_ok();
     (first..).take_while(accepted).count()
 }
@@ -139,7 +145,7 @@ fn a_flood_at_one_price_shuts_out_no_other_address() {
 fn senders_above_their_share_leave_the_reserve_to_others_at_their_address() {
     let mut pool = roomy();
     for (from, nonce) in (0..2).flat_map(|from| (0..40).map(move |nonce| (from, nonce))) {
-        add(&mut pool, Origin::Peer, from, nonce).unwrap();
+        add(&mut pool, TxOrigin::Peer, from, nonce).unwrap();
     }
     assert_eq!(fill(&mut pool, at(1), 0, 40), 0);
     assert_eq!(fill(&mut pool, at(1), 2, 0), 7);
@@ -158,7 +164,7 @@ fn senders_of_heavy_transactions_share_a_small_bound() {
     for from in 0..2 {
         assert_eq!(fill(&mut pool, at(1), from, 1), share - 1);
     }
-    add(&mut pool, Origin::Peer, 1, share as u64).unwrap();
+    add(&mut pool, TxOrigin::Peer, 1, share as u64).unwrap();
 
     // The bound outlasts the heavy transaction, and ends with an ordinary one.
     pool.on_block(&[transfer(0, 0)], &|_| rich(1), BASE_FEE);

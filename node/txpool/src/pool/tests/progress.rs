@@ -45,13 +45,13 @@ proptest! {
         let state = SenderState { balance: U256::from(affordable * GAS * BASE_FEE), ..rich(0) };
         let mut states = (0..3).map(|from| (signer(from).address(), state)).collect();
         for (from, nonce, kilobytes, is_local) in sends {
-            let origin = if is_local { Origin::Local } else { Origin::Peer };
+            let origin = if is_local { TxOrigin::Local } else { TxOrigin::Peer };
             let _ = pool.add(sized(from, nonce, kilobytes), origin, state);
         }
         mine(&mut pool, &mut states);
         for from in 0..3 {
             let state = states[&signer(from).address()];
-            let added = pool.add(sized(from, state.nonce, kilobytes), Origin::Local, state);
+            let added = pool.add(sized(from, state.nonce, kilobytes), TxOrigin::Local, state);
             prop_assert!(added.is_ok(), "{:?}", added);
             prop_assert!(mine(&mut pool, &mut states) > 0);
         }
@@ -74,7 +74,7 @@ fn ten_thousand_in_any_order_become_final_when_refusals_are_retried() {
         let mut states = BTreeMap::from([(sender, rich(0))]);
         while !left.is_empty() {
             let state = states[&sender];
-            left.retain(|tx| pool.add(Tx::clone(tx), Origin::Local, state).is_err());
+            left.retain(|tx| pool.add(Tx::clone(tx), TxOrigin::Local, state).is_err());
             assert!(
                 mine(&mut pool, &mut states) > 0,
                 "locked at nonce {}",
@@ -96,12 +96,12 @@ fn a_free_transaction_is_replaced_once_and_only_while_queued() {
         .sign()
     };
     let mut pool = Pool::new(TxPoolLimits::default(), 0);
-    pool.add(free(1), Origin::Local, rich(0)).unwrap();
-    let added = pool.add(free(2), Origin::Local, rich(0)).unwrap();
+    pool.add(free(1), TxOrigin::Local, rich(0)).unwrap();
+    let added = pool.add(free(2), TxOrigin::Local, rich(0)).unwrap();
     assert_eq!(added.replaced, Some(free(1)));
-    let late = pool.add(free(1), Origin::Peer, rich(0));
+    let late = pool.add(free(1), TxOrigin::Peer, rich(0));
     assert_eq!(late.unwrap_err(), TxPoolError::ReplacementUnderpriced);
-    pool.add(sized(0, 0, 0), Origin::Local, rich(0)).unwrap();
-    let executable = pool.add(free(3), Origin::Local, rich(0));
+    pool.add(sized(0, 0, 0), TxOrigin::Local, rich(0)).unwrap();
+    let executable = pool.add(free(3), TxOrigin::Local, rich(0));
     assert_eq!(executable.unwrap_err(), TxPoolError::ReplacementUnderpriced);
 }

@@ -17,7 +17,7 @@ use crate::{
     kernel::{
         membership::conduct::{LastSwap, SWAP_INTERVAL},
         observe::snapshot,
-        planner::{lost_votes::REPLACED_AFTER, observed::Condition},
+        planner::{lost_votes::REPLACED_AFTER, observed::ValidatorCondition},
     },
     types::{
         effect::Effect,
@@ -61,7 +61,8 @@ fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<Waiting>)
     all_report(&mut state, now);
     let observed = snapshot::observe(&state.kernel, now, None);
     let condition = &observed.seats[3].condition;
-    let failed = matches!(condition, Condition::Failed { why, .. } if *why == Reason::VotesMissing);
+    let failed =
+        matches!(condition, ValidatorCondition::Failed { why, .. } if *why == Reason::VotesMissing);
     (failed, observed.silent)
 }
 
@@ -242,7 +243,12 @@ fn two_signatures_in_one_place_cost_the_seat_and_nothing_less_does() {
     let failed: Vec<bool> = observed
         .seats
         .iter()
-        .map(|seat| matches!(seat.condition, Condition::Failed { votes: true, .. }))
+        .map(|seat| {
+            matches!(
+                seat.condition,
+                ValidatorCondition::Failed { votes: true, .. }
+            )
+        })
         .collect();
     assert_eq!(failed, [false, false, true, false]);
     let status = status::status(&state, AT, crate::views::status::Overview::default());
@@ -389,7 +395,7 @@ fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
     let refused = expiry::release(&state, &label, false, AT);
     let why = KeptFor::FewCopies { have: 1, needed: 2 };
     assert!(
-        matches!(&refused, Err(crate::CallError::Refused(Refusal::DataNeeded { why: w, .. })) if *w == why),
+        matches!(&refused, Err(crate::CallError::Refused(CallRefusal::DataNeeded { why: w, .. })) if *w == why),
         "{refused:?}"
     );
     let forced = expiry::release(&state, &label, true, AT).unwrap();
@@ -454,7 +460,7 @@ fn a_removed_node_that_comes_back_gets_no_seat() {
     };
     assert_eq!(counted(&state), (1, 5));
     kept(&mut state, |data| data.node = fifth);
-    state.publish_claims();
+    state.publish_feature_requests();
     assert_eq!(counted(&state), (0, 4));
 }
 
@@ -466,9 +472,9 @@ fn a_removed_node_that_this_process_never_heard_may_hold_every_block() {
     node.record.instance = Some(learner.clone());
     let keeps = |state: &Cluster| {
         snapshot::observe(&state.kernel, AT, None)
-            .brakes
+            .inhibitors
             .iter()
-            .any(|brake| brake.refuses(crate::kernel::planner::permits::Operation::Remove))
+            .any(|inhibitor| inhibitor.refuses(crate::kernel::planner::permits::Operation::Remove))
     };
     assert!(keeps(&state), "nobody has reported how long the chain is");
     for i in 1..=4 {

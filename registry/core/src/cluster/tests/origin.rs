@@ -6,7 +6,7 @@ use super::{living::kept, *};
 use crate::{
     cluster::Cluster,
     features::history::{expiry, full_copies, types::KeptStep},
-    kernel::{handlers::halts, observe::brakes::brakes, planner::permits::Brake},
+    kernel::{handlers::halts, observe::inhibitors::inhibitors, planner::permits::Inhibitor},
 };
 
 const ORIGIN: u64 = 5 << 32;
@@ -35,10 +35,10 @@ fn change_beats(state: &mut Cluster, change: impl Fn(&mut Heartbeat)) {
 #[test]
 fn the_chain_awaits_its_first_block_at_the_origin() {
     let awaits = |state: &Cluster| {
-        let brakes = brakes(&state.kernel, None, AT);
-        brakes
+        let inhibitors = inhibitors(&state.kernel, None, AT);
+        inhibitors
             .iter()
-            .any(|brake| matches!(brake, Brake::FirstBlock))
+            .any(|inhibitor| matches!(inhibitor, Inhibitor::FirstBlock))
     };
     for state in [unheard(), heard(0), heard(ORIGIN)] {
         assert_eq!(state.kernel.head(AT), Height(ORIGIN));

@@ -1,5 +1,5 @@
 //! The outcome of the last backups, as `axolotl backup` reports it. Where an archive ends is the kernel's concern
-//! (`kernel::witnesses::archives`).
+//! (`kernel::frontier_sources::archives`).
 
 pub(crate) mod lag;
 pub(crate) mod sources;
@@ -18,7 +18,7 @@ use self::types::{BackupRules, NewestBackups, StoredBackup};
 use crate::{
     MAX_TEXT_LEN, Now,
     cluster::Cluster,
-    kernel::witnesses::archives::MAX_ARCHIVES,
+    kernel::frontier_sources::archives::MAX_ARCHIVES,
     types::{
         effect::Output,
         policy::{Declaration, Policy},

@@ -7,19 +7,19 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::state::State,
+    kernel::state::KernelState,
     types::{node::NodeRecord, rights::Standing},
 };
 
 /// Returns the node with this label, if the registry may call its address: that of a stranger may lead anywhere.
-fn callable<'a>(state: &'a State, label: &NodeId) -> Option<&'a NodeRecord> {
+fn callable<'a>(state: &'a KernelState, label: &NodeId) -> Option<&'a NodeRecord> {
     let record = &state.nodes.all().get(label)?.record;
     state.may_validate(record).then_some(record)
 }
 
 /// Returns the key of a callable node and its JSON-RPC addresses: the one that it registered, then the one that its runtime
 /// published, for a registry outside the nodes' network.
-pub(crate) fn endpoint(state: &State, label: &NodeId) -> Option<(PublicKey, Vec<String>)> {
+pub(crate) fn endpoint(state: &KernelState, label: &NodeId) -> Option<(PublicKey, Vec<String>)> {
     let record = callable(state, label)?;
     let managed = state.fleet.managed_of(record);
     let mut urls = vec![record.rpc_url.clone()];
@@ -29,7 +29,7 @@ pub(crate) fn endpoint(state: &State, label: &NodeId) -> Option<(PublicKey, Vec<
 }
 
 /// Whether only an owner vouches for a node. Another organisation may then run it, behind a firewall and a CA of its own.
-fn is_foreign(state: &State, label: &NodeId) -> bool {
+fn is_foreign(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     state.membership.ownership().is_some()
         && node.is_some_and(|node| {
@@ -39,7 +39,7 @@ fn is_foreign(state: &State, label: &NodeId) -> bool {
 
 /// Returns the nodes that are at the head, those first whose work the chain misses least: nodes without a seat, then
 /// followers, then the leader. Other organisations' nodes come last. Nodes that are behind count only if all are.
-pub(crate) fn sources(state: &State, now: Now) -> Vec<BackupSource> {
+pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
     let source = |label: NodeId| {
         let key = &callable(state, &label)?.public_key;
         let (_, beat) = state.nodes.all().get(&label)?.live.beat.as_ref()?;

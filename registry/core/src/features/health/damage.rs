@@ -5,7 +5,8 @@ use axolotl_common::{NodeId, registry_api::Heartbeat};
 use super::warnings::Warning;
 use crate::{
     kernel::{
-        nodes::Node, recovery::Recovery, state::State, witnesses::certificates::Contradiction,
+        frontier_sources::certificates::Contradiction, nodes::Node, recovery::Recovery,
+        state::KernelState,
     },
     types::{effect::Moment, text::rfc3339},
 };
@@ -14,7 +15,7 @@ use crate::{
 const MAX_AHEAD_S: u64 = 20;
 
 /// Returns the warnings that hold now.
-pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Warning> {
+pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> Vec<Warning> {
     // Others need only the join token, and must not be able to page anybody.
     let nodes = state
         .nodes

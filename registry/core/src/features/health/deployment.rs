@@ -10,23 +10,23 @@ use crate::{
     features::history::full_copies,
     kernel::{
         observe::{fences, snapshot},
-        planner::permits::{Brake, Permits},
+        planner::permits::{Inhibitor, Permits},
         recovery::Recovery,
-        state::State,
+        state::KernelState,
     },
     types::replicas::{ControlPlane, MemberHealth},
 };
 
-/// Returns the deployment; `None` before the genesis. `faults` are the brakes that the shell applies by itself.
+/// Returns the deployment; `None` before the genesis. `faults` are the inhibitors that the shell applies by itself.
 pub(crate) fn deployment<'a>(
-    state: &'a State,
+    state: &'a KernelState,
     recovery: &'a Recovery,
     control: &ControlPlane,
-    faults: impl Iterator<Item = Brake>,
+    faults: impl Iterator<Item = Inhibitor>,
     now: Now,
 ) -> Option<Deployment<'a>> {
     let mut observed = snapshot::observe(state, now, fences::fence(state, recovery, now));
-    observed.brakes.splice(..0, faults);
+    observed.inhibitors.splice(..0, faults);
     let copies = full_copies::complete(state, &state.verdicts(now));
     let copies = copies.iter().map(|(node, _)| {
         (
@@ -45,7 +45,7 @@ pub(crate) fn deployment<'a>(
     })
 }
 
-fn registry(state: &State, control: &ControlPlane) -> Replicated {
+fn registry(state: &KernelState, control: &ControlPlane) -> Replicated {
     let mut zones: Vec<_> = control
         .replicas
         .iter()
@@ -57,7 +57,7 @@ fn registry(state: &State, control: &ControlPlane) -> Replicated {
     Replicated { zones, needed: 1 }
 }
 
-fn store(state: &State, control: &ControlPlane) -> Replicated {
+fn store(state: &KernelState, control: &ControlPlane) -> Replicated {
     if control.store.is_empty() {
         let needed = usize::from(!control.replicas.is_empty());
         return Replicated {
@@ -78,7 +78,7 @@ fn store(state: &State, control: &ControlPlane) -> Replicated {
 }
 
 /// Returns the zone of a URL's host, if the trusted nodes on that host agree on one.
-pub(crate) fn zone_at(state: &State, url: &str) -> Option<Zone> {
+pub(crate) fn zone_at(state: &KernelState, url: &str) -> Option<Zone> {
     let authority = url.split('/').nth(2)?;
     let host = match authority.strip_prefix('[') {
         Some(literal) => literal.split(']').next()?,

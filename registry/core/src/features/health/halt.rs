@@ -13,11 +13,11 @@ use crate::{
     kernel::{
         fleet::lifecycle::Starter,
         planner::{
-            observed::{Condition, Seat},
-            permits::Brake,
+            observed::{Seat, ValidatorCondition},
+            permits::Inhibitor,
         },
         recovery::Advice,
-        state::State,
+        state::KernelState,
     },
     types::{reason::Reason, remedy::Remedy},
 };
@@ -34,13 +34,17 @@ enum Ailment {
 }
 
 /// Returns the halt, if there is one.
-pub(crate) fn shown(state: &State, deployment: &Deployment<'_>, now: Now) -> Option<Box<Halt>> {
+pub(crate) fn shown(
+    state: &KernelState,
+    deployment: &Deployment<'_>,
+    now: Now,
+) -> Option<Box<Halt>> {
     let mut halt = state.progress.halt()?;
     halt.advice = Some(advice(state, deployment, now));
     Some(Box::new(halt))
 }
 
-fn advice(state: &State, deployment: &Deployment<'_>, now: Now) -> Notice {
+fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice {
     let recovery = deployment.recovery.shown();
     let of_recovery = recovery.and_then(|shown| {
         let advice = shown.advice.as_ref()?;
@@ -60,31 +64,31 @@ fn advice(state: &State, deployment: &Deployment<'_>, now: Now) -> Notice {
         .iter()
         .all(|general| general.code() != advice.code)
     };
-    let brake = deployment.permits.brakes().iter().find(|brake| {
+    let inhibitor = deployment.permits.inhibitors().iter().find(|inhibitor| {
         matches!(
-            brake,
-            Brake::ShutDown | Brake::RuntimeDown { .. } | Brake::SignerDown { .. }
+            inhibitor,
+            Inhibitor::ShutDown | Inhibitor::RuntimeDown { .. } | Inhibitor::SignerDown { .. }
         )
     });
-    match (remedy(state, deployment, now), of_recovery, brake) {
-        (.., Some(brake @ Brake::ShutDown)) => brake.into(),
+    match (remedy(state, deployment, now), of_recovery, inhibitor) {
+        (.., Some(inhibitor @ Inhibitor::ShutDown)) => inhibitor.into(),
         (_, Some(advice), _) if is_specific(&advice) => advice,
         (Remedy::CheckNetwork, Some(advice), _) => advice,
-        (Remedy::CheckNetwork, _, Some(brake @ Brake::SignerDown { .. }))
+        (Remedy::CheckNetwork, _, Some(inhibitor @ Inhibitor::SignerDown { .. }))
             if deployment.observed.recovering.is_some() =>
         {
-            brake.into()
+            inhibitor.into()
         }
         (
             Remedy::StartNodes { .. } | Remedy::ChangeRelease { .. } | Remedy::AwaitNodes { .. },
             _,
-            Some(brake @ Brake::RuntimeDown { .. }),
-        ) => brake.into(),
+            Some(inhibitor @ Inhibitor::RuntimeDown { .. }),
+        ) => inhibitor.into(),
         (remedy, ..) => Notice::from(&remedy),
     }
 }
 
-fn remedy(state: &State, deployment: &Deployment<'_>, now: Now) -> Remedy {
+fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Remedy {
     let (observed, verdicts) = (&deployment.observed, state.verdicts(now));
     let label = |seat: &Seat| {
         state
@@ -159,13 +163,15 @@ fn remedy(state: &State, deployment: &Deployment<'_>, now: Now) -> Remedy {
 }
 
 /// `reason` is that of the node's verdict, which no upgrade or maintenance excuses.
-fn ailment(state: &State, seat: &Seat, reason: Option<&Reason>) -> Option<Ailment> {
+fn ailment(state: &KernelState, seat: &Seat, reason: Option<&Reason>) -> Option<Ailment> {
     let node = state.nodes.by_key(&seat.member.public_key);
     // Between its crashes, such a validator sends heartbeats and counts as healthy.
     if node.is_some_and(|node| state.has_full_disk(node)) {
         return Some(Ailment::FullDisk);
     }
-    let (Condition::Failed { why, .. } | Condition::Waiting { why, .. }) = &seat.condition else {
+    let (ValidatorCondition::Failed { why, .. } | ValidatorCondition::Waiting { why, .. }) =
+        &seat.condition
+    else {
         return reason
             .filter(|_| !seat.condition.votes())
             .map(|_| Ailment::Silent);

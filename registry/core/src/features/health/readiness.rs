@@ -15,10 +15,10 @@ use strum::{IntoStaticStr, VariantNames};
 use crate::kernel::{
     planner::{
         is_victim,
-        observed::{Candidate, Observed, Seat, Stage},
-        permits::{Brake, Operation, Permits},
+        observed::{Candidate, CandidateStage, Observed, Seat},
+        permits::{Inhibitor, Operation, Permits},
     },
-    recovery::{Facts, Recovery, Seen, Summary},
+    recovery::{ClusterView, NodeView, Recovery, Summary},
 };
 
 /// What vanishes.
@@ -74,10 +74,10 @@ pub enum Risk {
     StoreZoneUnknown,
     /// Every node that keeps all blocks is lost.
     FullCopiesLost,
-    /// The registry would not act. The brake provides the code.
+    /// The registry would not act. The inhibitor provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Refused(Brake),
+    Refused(Inhibitor),
     /// The recovery would wait. Its summary provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
@@ -100,7 +100,7 @@ impl fmt::Display for Risk {
                 "this needs a majority of etcd outside the zone, and where it runs is unknown",
             ),
             Self::FullCopiesLost => f.write_str("no full copy of the older blocks would be left"),
-            Self::Refused(brake) => brake.fmt(f),
+            Self::Refused(inhibitor) => inhibitor.fmt(f),
             Self::Recovery(summary) => summary.fmt(f),
         }
     }
@@ -146,7 +146,7 @@ impl Replicated {
 pub struct Deployment<'a> {
     pub(crate) observed: Observed,
     pub(crate) permits: Permits,
-    pub(crate) seen: Seen<'a>,
+    pub(crate) seen: ClusterView<'a>,
     pub(crate) recovery: &'a Recovery,
     pub(crate) registry: Replicated,
     pub(crate) store: Replicated,
@@ -224,7 +224,7 @@ impl Deployment<'_> {
         let starts_nodes = self.starts_nodes(outage);
         let counts = |one: &&Candidate| {
             !outage.hits(&one.label, one.zone.as_ref())
-                && (one.stage == Stage::Ready || (starts_nodes && one.instance.is_some()))
+                && (one.stage == CandidateStage::Ready || (starts_nodes && one.instance.is_some()))
         };
         self.observed.candidates.iter().filter(counts).collect()
     }
@@ -286,7 +286,7 @@ impl Deployment<'_> {
         let (ready, joining): (Vec<_>, Vec<_>) = self
             .spares(outage)
             .into_iter()
-            .partition(|spare| spare.stage == Stage::Ready);
+            .partition(|spare| spare.stage == CandidateStage::Ready);
         let seats = &self.observed.seats;
         let validators = seats
             .iter()
@@ -305,10 +305,10 @@ impl Deployment<'_> {
 }
 
 /// Returns a node that the runtime has yet to start, as it will be once it has caught up.
-fn future_node(index: u64) -> Facts {
+fn future_node(index: u64) -> NodeView {
     let mut key = [0; 32];
     key[..8].copy_from_slice(&index.to_le_bytes());
-    Facts {
+    NodeView {
         member: Member {
             node_id: NodeId::numbered(0),
             public_key: PublicKey(key),

@@ -22,23 +22,23 @@ use crate::{
         observe::proposals,
         planner::{
             is_victim,
-            permits::{Brake, Operation},
+            permits::{Inhibitor, Operation},
         },
-        state::State,
+        state::KernelState,
     },
     types::plan::{Plan, Waiting},
 };
 
 /// Returns the table of permitted actions, and what the loss of validators would cause.
 pub(crate) fn readiness(
-    state: &State,
+    state: &KernelState,
     deployment: &Deployment<'_>,
     plan: &Plan,
     now: Now,
 ) -> Readiness {
     let refused = Operation::VARIANTS.iter().filter_map(|operation| {
-        let brake = deployment.permits.refusal(*operation)?;
-        Some((<&str>::from(operation).to_owned(), Notice::from(brake)))
+        let inhibitor = deployment.permits.refusal(*operation)?;
+        Some((<&str>::from(operation).to_owned(), Notice::from(inhibitor)))
     });
     Readiness {
         halted: halt::shown(state, deployment, now),
@@ -51,16 +51,17 @@ pub(crate) fn readiness(
 
 /// Returns why healing is off, or why a healing that is due waits for a person.
 fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
-    let brakes = deployment.permits.brakes().iter();
+    let inhibitors = deployment.permits.inhibitors().iter();
     // Without a runtime, spares still take seats.
-    let brakes = brakes.filter(|brake| !brake.is_passing() && **brake != Brake::NoRuntime);
+    let inhibitors = inhibitors
+        .filter(|inhibitor| !inhibitor.is_passing() && **inhibitor != Inhibitor::NoRuntime);
     let is_due = deployment.observed.seats.iter().any(is_victim);
     let stuck = plan.waiting.iter().filter(|waiting| match waiting {
         Waiting::Others { .. } | Waiting::Room { .. } | Waiting::Contact { .. } => is_due,
         Waiting::AllStopped => true,
         other => other.is_alert(),
     });
-    let mut blocked: Vec<Notice> = brakes
+    let mut blocked: Vec<Notice> = inhibitors
         .map(Notice::from)
         .chain(stuck.map(Notice::from))
         .collect();

@@ -18,7 +18,7 @@ use crate::{
     kernel::{
         observe::{fences, refusals},
         recovery::Recovery,
-        state::State,
+        state::KernelState,
     },
     types::{
         platform::Platform,
@@ -471,7 +471,7 @@ impl ShellReports {
 }
 
 /// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
-pub(crate) fn trust_warning(state: &State) -> Option<Warning> {
+pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     let set = state.membership.chain().map(|chain| &chain.validators);
     let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
     let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
@@ -488,7 +488,7 @@ pub(crate) fn trust_warning(state: &State) -> Option<Warning> {
 
 /// Returns what keeps the registry from working.
 pub(crate) fn obstacles<'a>(
-    state: &State,
+    state: &KernelState,
     recovery: &Recovery,
     faults: impl Iterator<Item = &'a Notice>,
     now: Now,
@@ -553,7 +553,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
 }
 
 /// Returns a warning for each owner of a third of the seats or more.
-fn share_warnings(state: &State) -> impl Iterator<Item = Warning> {
+fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
     let ownership = state.membership.ownership();
     let n = ownership.map_or(0, |owned| owned.seats.len());
     let shares = ownership.into_iter().flat_map(|owned| owned.shares());
@@ -566,7 +566,7 @@ fn share_warnings(state: &State) -> impl Iterator<Item = Warning> {
 }
 
 /// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.
-pub(crate) fn spare_warning(state: &State, now: Now) -> Option<Warning> {
+pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<Warning> {
     let wanted = state.rules.spare_nodes;
     if wanted == 0 || state.membership.chain().is_none() || state.rules.is_news(Now::ZERO, now) {
         return None;

@@ -13,7 +13,7 @@ use crate::{
     cluster::Cluster,
     kernel::{
         nodes::{Node, liveness::Verdicts},
-        state::State,
+        state::KernelState,
     },
     mutant,
 };
@@ -31,7 +31,7 @@ pub(crate) struct Holder<'a> {
 }
 
 /// Returns the blocks that a heartbeat claims, up to [`HEAD`] unless the node is behind.
-pub(crate) fn claimed(state: &State, beat: &Heartbeat) -> BlockRanges {
+pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
     let oldest = beat.oldest.max(state.membership.origin().first_block());
     let held = BlockRanges::of(oldest, if beat.syncing { beat.height } else { HEAD });
     held.without(&gaps(beat))
@@ -44,7 +44,7 @@ fn gaps(beat: &Heartbeat) -> BlockRanges {
 }
 
 /// Returns a node with its blocks, if it runs and they count.
-pub(crate) fn holder<'a>(state: &State, node: &'a Node, now: Now) -> Option<Holder<'a>> {
+pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<Holder<'a>> {
     let (at, beat) = node.live.beat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
@@ -64,7 +64,7 @@ pub(crate) fn holder<'a>(state: &State, node: &'a Node, now: Now) -> Option<Hold
 }
 
 /// Returns the running nodes whose blocks count.
-pub(crate) fn holders(state: &State, now: Now) -> Vec<Holder<'_>> {
+pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<Holder<'_>> {
     let nodes = state.nodes.all().values();
     nodes.filter_map(|node| holder(state, node, now)).collect()
 }
@@ -81,7 +81,7 @@ pub(crate) fn of<'a, 'b: 'a>(holders: impl Iterator<Item = &'a Holder<'b>>) -> C
 /// It needs no [`Census`], which there is not while the only node has lost its head. Each node
 /// counts up to its own height only: a successor that is stuck below the damage may not know that
 /// it is behind.
-pub(crate) fn unrepairable(state: &State, now: Now) -> BlockRanges {
+pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     let mut damaged = BlockRanges::default();
     let mut intact = Copies::default();
     for Holder { node, beat, blocks } in holders(state, now) {
@@ -98,7 +98,7 @@ pub(crate) fn unrepairable(state: &State, now: Now) -> BlockRanges {
 /// The running copies at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct Census<'a> {
-    state: &'a State,
+    state: &'a KernelState,
     pub(crate) holders: Vec<Holder<'a>>,
     /// The blocks that the chain is meant to keep.
     wanted: BlockRanges,

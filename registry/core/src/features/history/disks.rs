@@ -14,7 +14,7 @@ use crate::{
             Node,
             disk::{DAY, space},
         },
-        state::State,
+        state::KernelState,
     },
     types::{
         policy::{Declaration, Policy},
@@ -204,7 +204,7 @@ impl fmt::Display for DiskWarning {
 
 /// Returns the warnings about space, each for the node that it concerns most.
 pub(crate) fn disk_warnings(
-    state: &State,
+    state: &KernelState,
     now: Now,
     backup_bytes: usize,
     unexpanded: &[(NodeId, Notice)],
@@ -238,7 +238,7 @@ pub(crate) fn disk_warnings(
     warnings.into_iter().flatten().collect()
 }
 
-fn nearly_full(state: &State, nodes: &[&Node]) -> Option<DiskWarning> {
+fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
     let short = nodes.iter().filter_map(|node| {
         let (_, beat) = node.live.beat.as_ref()?;
         let (left, total) = space(&beat.resources?, state.disk_limit(&node.record));
@@ -281,7 +281,7 @@ fn fills_up(nodes: &[&Node]) -> Option<DiskWarning> {
     })
 }
 
-fn copies_missing(state: &State, now: Now) -> Option<DiskWarning> {
+fn copies_missing(state: &KernelState, now: Now) -> Option<DiskWarning> {
     if !full_copies::are_needed(state) {
         return None;
     }

@@ -35,24 +35,24 @@ use crate::{
     cluster::Cluster,
     kernel::{
         nodes::{Node, liveness::Verdicts},
-        observe::places::has_conflict,
-        state::State,
+        observe::observed_instances::has_conflict,
+        state::KernelState,
     },
     mutant,
     types::{
         call::CallError,
         effect::Output,
-        instance::Command,
+        instance::RuntimeCommand,
         plan::{Action, Plan},
         reason::Removal,
-        refusal::Refusal,
+        refusal::CallRefusal,
         text::rfc3339,
     },
 };
 
 /// Data of a removed node.
 #[derive(Clone, Debug)]
-pub(crate) struct KeptPlace {
+pub(crate) struct KeptInstance {
     /// Label under which the node ran.
     pub(crate) label: NodeId,
     /// The step that is due.
@@ -62,7 +62,7 @@ pub(crate) struct KeptPlace {
 }
 
 /// Returns what is to be known of a node whose instance is removed now, while its data stays.
-pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
+pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
     let node = state.nodes.node_run_by(managed);
     let voted = node.is_some_and(|node| state.membership.has_named(&node.record.public_key));
     let reported = node.map(|node| node.live.head).unwrap_or_default();
@@ -97,7 +97,7 @@ pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -
 }
 
 /// Returns how many validators have neither failed nor stopped.
-fn living_validators(state: &State, verdicts: &Verdicts) -> usize {
+fn living_validators(state: &KernelState, verdicts: &Verdicts) -> usize {
     let lives = |key: &PublicKey| {
         let verdict = state
             .nodes
@@ -116,7 +116,7 @@ fn living_validators(state: &State, verdicts: &Verdicts) -> usize {
 }
 
 /// Whether the validators that live make no quorum.
-fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
+fn lacks_quorum(state: &KernelState, verdicts: &Verdicts) -> bool {
     let chain = state.membership.chain();
     chain.is_some_and(|chain| living_validators(state, verdicts) < chain.validators.quorum())
 }
@@ -127,7 +127,8 @@ fn open_matter(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Option<KeptF
         return Some(KeptFor::OpenRecovery);
     }
     let head = cluster.kernel.head(now);
-    let awaits = |chain: &crate::kernel::membership::chain::Chain| chain.awaits_first_block(head);
+    let awaits =
+        |chain: &crate::kernel::membership::chain::TrackedChain| chain.awaits_first_block(head);
     if head <= cluster.kernel.membership.entered().1
         || cluster.kernel.membership.chain().is_some_and(awaits)
     {
@@ -180,7 +181,12 @@ fn holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a No
 }
 
 /// Returns why these holders are too few for removed data, if so.
-fn too_few(state: &State, data: &KeptData, holders: &[&Node], needed: usize) -> Option<KeptFor> {
+fn too_few(
+    state: &KernelState,
+    data: &KeptData,
+    holders: &[&Node],
+    needed: usize,
+) -> Option<KeptFor> {
     if data.archive && !holders.iter().any(|node| node.record.archive) {
         return Some(KeptFor::LastArchive);
     }
@@ -244,7 +250,7 @@ fn yielding<'a>(
 }
 
 /// Returns the data that is kept, with the next step where one is due.
-pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Vec<KeptPlace> {
+pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Vec<KeptInstance> {
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
@@ -265,7 +271,7 @@ pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> V
         } else {
             data.ordered
         };
-        KeptPlace {
+        KeptInstance {
             label: data.node.clone(),
             step,
             until: kept.until.max(kept.retry_at),
@@ -314,7 +320,7 @@ pub(crate) fn release(
     now: Now,
 ) -> Result<KeptData, CallError> {
     let Some(kept) = cluster.retention.all().get(node) else {
-        return Err(Refusal::NothingKept { node: node.clone() }.into());
+        return Err(CallRefusal::NothingKept { node: node.clone() }.into());
     };
     let of_this = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: n } if n == node);
     let verdicts = cluster.kernel.verdicts(now);
@@ -323,7 +329,7 @@ pub(crate) fn release(
     let why = open.or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
     if let Some(why) = why.filter(|_| !force) {
         let node = node.clone();
-        return Err(Refusal::DataNeeded { node, why }.into());
+        return Err(CallRefusal::DataNeeded { node, why }.into());
     }
     let release = match force || kept.data.conflict {
         true => Release::Forced,
@@ -336,7 +342,7 @@ pub(crate) fn release(
 }
 
 /// Plans the steps that are due for kept data.
-pub(crate) fn plan(all: &[KeptPlace], now: Now, plan: &mut Plan) {
+pub(crate) fn plan(all: &[KeptInstance], now: Now, plan: &mut Plan) {
     for kept in all {
         let label = kept.label.clone();
         match kept.step {
@@ -354,14 +360,14 @@ pub(crate) fn dispose(
     label: NodeId,
     step: KeptStep,
     out: &mut Output,
-) -> Option<Command> {
+) -> Option<RuntimeCommand> {
     if !expiry::is_due(cluster, &label, step, out.at.now) {
         return None;
     }
     cluster.retention.order(&label, Some(step), out);
     Some(match step {
-        KeptStep::DestroyKey => Command::DestroyKey(label),
-        KeptStep::Erase => Command::Erase(label),
+        KeptStep::DestroyKey => RuntimeCommand::DestroyKey(label),
+        KeptStep::Erase => RuntimeCommand::Erase(label),
     })
 }
 

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    kernel::state::State,
+    kernel::state::KernelState,
     mutant,
     types::{
         effect::Output,
@@ -54,7 +54,7 @@ fn assured(stored: Depth) -> Depth {
 /// Returns the lowest block that a running node is configured to keep.
 ///
 /// Only `HISTORY_BLOCKS` gives blocks up: a node with a size budget relies on full copies.
-pub(crate) fn configured(state: &State, beat: &Heartbeat) -> Height {
+pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
     let first = state.membership.origin().first_block();
     match beat.history {
         Some(_) => first,
@@ -63,7 +63,7 @@ pub(crate) fn configured(state: &State, beat: &Heartbeat) -> Height {
 }
 
 /// Returns the depth to have on record for a node after this heartbeat.
-fn depth_after(state: &State, beat: &Heartbeat, stored: Option<Depth>) -> Depth {
+fn depth_after(state: &KernelState, beat: &Heartbeat, stored: Option<Depth>) -> Depth {
     if beat.history.is_some() {
         return Depth::All;
     }
@@ -87,7 +87,7 @@ fn depth_after(state: &State, beat: &Heartbeat, stored: Option<Depth>) -> Depth 
 
 /// Whether a node will never report again under this key, although no operator has released it from
 /// the floor.
-fn is_gone(state: &State, key: &PublicKey) -> bool {
+fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
     state.nodes.by_key(key).is_none_or(|node| {
         let record = &node.record;
         record.superseded_by.is_some()
@@ -153,7 +153,7 @@ impl Floor {
     }
 
     /// Records the setting in the heartbeat that a node has just sent.
-    pub(crate) fn heard(&mut self, state: &State, key: &PublicKey, out: &mut Output) {
+    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, out: &mut Output) {
         let node = state.nodes.by_key(key).filter(|_| !is_gone(state, key));
         let holder = node.and_then(|node| copies::holder(state, node, out.at.now));
         let Some(Holder { beat, .. }) = holder.filter(|holder| !holder.beat.syncing) else {

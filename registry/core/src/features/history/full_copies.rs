@@ -23,10 +23,10 @@ use crate::{
     Now,
     kernel::{
         nodes::{Node, liveness::Verdicts},
-        state::State,
+        state::KernelState,
     },
     mutant,
-    types::{effect::Moment, instance::Origin},
+    types::{effect::Moment, instance::InstanceOrigin},
 };
 
 /// A full copy that is silent for this long gets a successor. A designation is permanent, so a restart must not cause one.
@@ -35,7 +35,7 @@ const ABSENCE_TIMEOUT: Duration = Duration::from_secs(600);
 const MARGIN_PART: u64 = 4;
 
 /// Returns how many full copies there must be. By default a quorum: every loss that the chain recovers from leaves one.
-pub(crate) fn wanted(state: &State) -> usize {
+pub(crate) fn wanted(state: &KernelState) -> usize {
     let quorum = state
         .membership
         .chain()
@@ -45,7 +45,7 @@ pub(crate) fn wanted(state: &State) -> usize {
 }
 
 /// Whether any node is near its size budget. Until then nobody is designated, and an operator can still add nodes with large disks.
-pub(crate) fn are_needed(state: &State) -> bool {
+pub(crate) fn are_needed(state: &KernelState) -> bool {
     let mut nodes = state.nodes.all().values();
     nodes.any(|node| {
         node.budget().is_some_and(|budget| budget.is_tight()) && state.is_trusted(&node.record)
@@ -53,18 +53,18 @@ pub(crate) fn are_needed(state: &State) -> bool {
 }
 
 /// Whether the blocks that a node holds may go at any time, so that it is no copy to rely on.
-pub(crate) fn may_prune(state: &State, node: &Node) -> bool {
+pub(crate) fn may_prune(state: &KernelState, node: &Node) -> bool {
     node.budget().is_some() && are_needed(state)
 }
 
 /// Whether a node is trusted and expected to stay. The registry removes its own nodes without a seat when it has no use for them.
-pub(crate) fn stays(state: &State, node: &Node) -> bool {
+pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
     let record = &node.record;
     let managed = state
         .fleet
         .managed_of(record)
         .map(|managed| &managed.record);
-    let is_removable = managed.is_some_and(|managed| managed.origin == Origin::Registry);
+    let is_removable = managed.is_some_and(|managed| managed.origin == InstanceOrigin::Registry);
     let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
     let is_able =
         |beat: &Heartbeat| beat.history.is_some() && beat.unfit.is_none() && !beat.data_lost;
@@ -85,7 +85,7 @@ fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
 }
 
 /// Whether a trusted node reports that it holds the first block.
-pub(crate) fn is_first_block_held(state: &State) -> bool {
+pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     let origin = state.membership.origin();
     state.nodes.all().values().any(|node| {
         let beat = node.live.beat.as_ref();
@@ -97,7 +97,7 @@ pub(crate) fn is_first_block_held(state: &State) -> bool {
 }
 
 /// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
-fn has_room(state: &State, node: &Node, beat: &Heartbeat, now: Now) -> bool {
+fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> bool {
     // An archive's size includes old states, so it is a bound only for a node that has to backfill.
     let backfills = !state.membership.origin().holds_all(beat.oldest);
     let is_comparable =
@@ -121,7 +121,11 @@ fn has_room(state: &State, node: &Node, beat: &Heartbeat, now: Now) -> bool {
 }
 
 /// Returns the node to designate next, if there are too few full copies.
-pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> Option<NodeId> {
+pub(crate) fn next_designee(
+    state: &KernelState,
+    verdicts: &Verdicts,
+    at: Moment,
+) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
     // Each may yet report a promise that this store does not know.
     if staying().any(|node| is_in(verdicts, node, NodeState::Starting)) {
@@ -167,7 +171,7 @@ pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> O
 }
 
 /// Returns the complete full copies with their heads, the highest first.
-pub(crate) fn complete<'a>(state: &'a State, verdicts: &Verdicts) -> Vec<(&'a Node, Height)> {
+pub(crate) fn complete<'a>(state: &'a KernelState, verdicts: &Verdicts) -> Vec<(&'a Node, Height)> {
     let epoch = state
         .membership
         .chain()
@@ -201,7 +205,7 @@ pub(crate) fn complete<'a>(state: &'a State, verdicts: &Verdicts) -> Vec<(&'a No
 }
 
 /// Returns the permit to prune the blocks that enough full copies hold; `None` while there are too few.
-pub(crate) fn permit(state: &State, verdicts: &Verdicts, now: Now) -> Option<Directive> {
+pub(crate) fn permit(state: &KernelState, verdicts: &Verdicts, now: Now) -> Option<Directive> {
     let complete = complete(state, verdicts);
     let copies = complete.get(..wanted(state))?;
     let (_, held) = match mutant!(LaggingCopyCounts) {

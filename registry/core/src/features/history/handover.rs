@@ -7,7 +7,7 @@ use axolotl_common::{
 
 use crate::kernel::{
     nodes::{Node, liveness::Verdicts},
-    state::State,
+    state::KernelState,
 };
 
 /// Nodes prune state at their checkpoints, so with equal settings their oldest states are up to two checkpoints apart.
@@ -15,7 +15,7 @@ const PRUNING_SKEW_BLOCKS: u64 = 2 * 1_024;
 
 /// Returns the healthy nodes beside this one, with their heartbeats.
 fn others<'a>(
-    state: &'a State,
+    state: &'a KernelState,
     label: &'a NodeId,
     verdicts: &'a Verdicts,
 ) -> impl Iterator<Item = (&'a Node, &'a Heartbeat)> {
@@ -27,7 +27,7 @@ fn others<'a>(
 
 /// Whether the validators are still copying the pool of a node that has left them. One copy is enough, so no single validator can
 /// keep the node running.
-pub(crate) fn serves_pool(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn serves_pool(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
@@ -40,7 +40,7 @@ pub(crate) fn serves_pool(state: &State, label: &NodeId, verdicts: &Verdicts) ->
 
 /// Returns the first and last block whose state no node but this one holds, apart from others that are leaving.
 pub(crate) fn unique_state(
-    state: &State,
+    state: &KernelState,
     label: &NodeId,
     verdicts: &Verdicts,
 ) -> Option<[Height; 2]> {

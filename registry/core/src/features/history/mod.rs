@@ -23,8 +23,8 @@ use axolotl_common::{
 };
 
 use crate::{
-    kernel::{nodes::liveness::Verdicts, observe::fences, recovery::Recovery, state::State},
-    types::{disks::DiskEvent, effect::Output, node::NodeRecord, occurrence::Occurrence},
+    kernel::{nodes::liveness::Verdicts, observe::fences, recovery::Recovery, state::KernelState},
+    types::{cluster_event::ClusterEvent, disks::DiskEvent, effect::Output, node::NodeRecord},
 };
 
 /// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
@@ -34,7 +34,7 @@ const SIZE_STEP_PART: u64 = 16;
 
 /// Acts on the heartbeat that a node has just sent. `offers` are those of the readers of stored history.
 pub(crate) fn review(
-    state: &mut State,
+    state: &mut KernelState,
     recovery: &Recovery,
     key: &PublicKey,
     offers: &[HistoryOffer],
@@ -65,7 +65,7 @@ pub(crate) fn review(
             ..state.nodes.all()[&node].record.clone()
         };
         state.nodes.put(record, out);
-        out.event(&Occurrence::Disk(DiskEvent::FullCopyDesignated { node }));
+        out.event(&ClusterEvent::Disk(DiskEvent::FullCopyDesignated { node }));
     }
     let node = &state.nodes.all()[&label];
     let Some(history) = node.history().filter(|history| !history.full_copy) else {
@@ -84,7 +84,7 @@ pub(crate) fn review(
 
 /// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
 /// of its disk.
-fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
+fn remember(state: &mut KernelState, label: &NodeId, out: &mut Output) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
     let is_new_promise =
@@ -107,7 +107,7 @@ fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
 }
 
 /// Whether a node must keep running, because others still fetch its blocks or its pending transactions.
-pub(crate) fn is_needed(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn is_needed(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
     serving::serves_history(state, label, verdicts) || handover::serves_pool(state, label, verdicts)
 }
 

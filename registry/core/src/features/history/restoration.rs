@@ -23,9 +23,10 @@ use super::{
 use crate::{
     Now,
     cluster::Cluster,
-    kernel::state::State,
+    kernel::state::KernelState,
     types::{
-        disks::DiskEvent, effect::Output, occurrence::Occurrence, refusal::Refusal, stored::Write,
+        cluster_event::ClusterEvent, disks::DiskEvent, effect::Output, refusal::CallRefusal,
+        stored::Write,
     },
 };
 
@@ -117,7 +118,7 @@ impl Restoration {
         (disk.awaited, disk.failed) = (None, Some((now, fault)));
     }
 
-    fn note_backfill(&mut self, state: &State, key: PublicKey, beat: &Heartbeat, now: Now) {
+    fn note_backfill(&mut self, state: &KernelState, key: PublicKey, beat: &Heartbeat, now: Now) {
         let floor = beat
             .floor
             .unwrap_or_default()
@@ -343,7 +344,12 @@ pub(crate) fn archived(cluster: &Cluster, now: Now) -> BlockRanges {
 
 /// Returns the epoch of a restart after `after` that began with this node, once the node has
 /// reached it.
-fn restart_with(state: &State, key: &PublicKey, beat: &Heartbeat, after: Epoch) -> Option<Epoch> {
+fn restart_with(
+    state: &KernelState,
+    key: &PublicKey,
+    beat: &Heartbeat,
+    after: Epoch,
+) -> Option<Epoch> {
     let chain = state.membership.chain()?;
     let mut later = chain.records.range((Excluded(after), Unbounded));
     let (epoch, signed) = later.rfind(|(_, signed)| signed.record.kind == RecordKind::Restart)?;
@@ -421,13 +427,13 @@ pub(crate) fn accept_loss(
     cluster: &mut Cluster,
     blocks: &BlockRanges,
     out: &mut Output,
-) -> Result<Notice, Refusal> {
+) -> Result<Notice, CallRefusal> {
     let now = out.at.now;
     let verdicts = cluster.kernel.verdicts(now);
-    let census = Census::of(cluster, &verdicts, now).ok_or(Refusal::NothingMissing)?;
+    let census = Census::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
     let blocks = census.unserved().within(blocks);
     if blocks.is_empty() {
-        return Err(Refusal::NothingMissing);
+        return Err(CallRefusal::NothingMissing);
     }
 
     let accepted = AcceptedLoss {
@@ -451,7 +457,7 @@ pub(crate) fn accept_loss(
         cluster.floor.release(|key| !running.contains(key), out);
     }
 
-    let event = Occurrence::Disk(DiskEvent::HistoryLossAccepted { blocks });
+    let event = ClusterEvent::Disk(DiskEvent::HistoryLossAccepted { blocks });
     out.event(&event);
     Ok((&event).into())
 }

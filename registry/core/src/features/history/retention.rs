@@ -8,8 +8,8 @@ use super::types::{DataStep, KeptData, KeptStep};
 use crate::{
     Now, mutant,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Moment, Output},
-        occurrence::Occurrence,
         stored::Write,
     },
 };
@@ -99,7 +99,7 @@ impl Retention {
         };
         self.inherited.remove(node);
         self.keep(data, out);
-        out.event(&Occurrence::Data(DataStep::KeyDestroyed {
+        out.event(&ClusterEvent::Data(DataStep::KeyDestroyed {
             node: node.clone(),
         }));
     }
@@ -112,7 +112,7 @@ impl Retention {
         self.last_erased = Some(out.at.now);
         out.persist(Write::Erased(node.clone()));
         if kept.data.voted {
-            out.event(&Occurrence::Data(DataStep::DataRemoved {
+            out.event(&ClusterEvent::Data(DataStep::DataRemoved {
                 node: node.clone(),
             }));
         }

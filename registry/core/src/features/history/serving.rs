@@ -10,13 +10,13 @@ use super::{
     copies::{self, HEAD},
     full_copies,
 };
-use crate::kernel::{nodes::liveness::Verdicts, state::State};
+use crate::kernel::{nodes::liveness::Verdicts, state::KernelState};
 
 /// Fewest other living nodes that must hold the blocks of a node that goes, however few may lie.
 const LEAST_COPIES: usize = 2;
 
 /// Returns how many other living nodes must hold the blocks of a node before it, or its data, goes.
-pub(crate) fn copies_needed(state: &State) -> usize {
+pub(crate) fn copies_needed(state: &KernelState) -> usize {
     let set = state.membership.chain().map(|chain| &chain.validators);
     let liars = set.map_or(0, |set| set.rule().byzantine_faults(set.len()));
     LEAST_COPIES.max(liars + 1)
@@ -24,7 +24,7 @@ pub(crate) fn copies_needed(state: &State) -> usize {
 
 /// Whether a running node holds blocks that others are fetching, and that too few others hold. Nobody waits for nodes that
 /// keep fewer blocks by their settings, except a full copy: it runs until enough others are known to hold its blocks.
-pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn serves_history(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
     let Some(own) = state.nodes.all().get(label) else {
         return false;
     };

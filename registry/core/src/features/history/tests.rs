@@ -28,8 +28,8 @@ use crate::{
         disks::ShortVolume,
         effect::{Effect, Moment, Output},
         instance::{Crash, Exit},
-        ledger::Provenance,
         node::{Leaving, NodeRecord},
+        recovery_state::StoreProvenance,
         rights::Standing,
         stored::Stored,
     },
@@ -243,7 +243,7 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
         ),
         (
             "a restored store",
-            |network| network.state.kernel.provenance = Provenance::Restored,
+            |network| network.state.kernel.provenance = StoreProvenance::Restored,
             &[],
         ),
     ];

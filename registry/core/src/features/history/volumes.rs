@@ -9,7 +9,7 @@ use crate::{
             Node,
             disk::{self, DAY},
         },
-        state::State,
+        state::KernelState,
     },
     types::disks::ShortVolume,
 };
@@ -21,7 +21,7 @@ const DISK_FULL: &str = "disk_full";
 
 /// Returns the volumes of managed nodes that are full, three quarters full, or half full and filling soon. Volumes never shrink,
 /// so a burst of load alone must not expand one.
-pub(crate) fn short(state: &State, now: Now) -> Vec<ShortVolume> {
+pub(crate) fn short(state: &KernelState, now: Now) -> Vec<ShortVolume> {
     let short = |node: &Node| {
         let managed = state.fleet.managed_of(&node.record)?;
         let Some((at, beat)) = &node.live.beat else {

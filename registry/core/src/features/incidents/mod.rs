@@ -26,7 +26,7 @@ use axolotl_common::{
 };
 
 use self::fact::{Dated, Fact};
-use crate::types::{effect::Count, occurrence::Occurrence};
+use crate::types::{cluster_event::ClusterEvent, effect::Count};
 
 pub(crate) use self::{
     fact::{Trigger, epoch_of},
@@ -71,7 +71,7 @@ impl Incidents {
     }
 
     /// Returns the event that opens or continues an incident, unless the trigger is old news or concerns no validator.
-    pub(crate) fn detect(&self, trigger: Trigger, cause: Notice) -> Option<Occurrence> {
+    pub(crate) fn detect(&self, trigger: Trigger, cause: Notice) -> Option<ClusterEvent> {
         let awaiting = |node: &NodeId| self.timelines.iter().find(|one| one.awaits(node));
         let (is_news, node) = match trigger {
             // One crash has several events.
@@ -85,7 +85,7 @@ impl Incidents {
         let counts = node
             .as_ref()
             .is_none_or(|node| self.validators.contains(node));
-        (is_news && counts).then_some(Occurrence::IncidentDetected { node, cause })
+        (is_news && counts).then_some(ClusterEvent::IncidentDetected { node, cause })
     }
 
     fn open_ones(&mut self) -> impl Iterator<Item = &mut Timeline> {

@@ -21,12 +21,12 @@ use crate::{
     kernel::{
         nodes::{Node, liveness::Verdicts},
         observe::seats,
-        planner::observed::Condition,
-        state::State,
+        planner::observed::ValidatorCondition,
+        state::KernelState,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Moment, Output},
-        occurrence::Occurrence,
     },
 };
 
@@ -51,7 +51,7 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     /// Restores the incidents from the stored events, oldest first.
-    pub(crate) fn restored(state: &State, events: &[Event]) -> Self {
+    pub(crate) fn restored(state: &KernelState, events: &[Event]) -> Self {
         let mut incidents = Incidents::new(validators_before(state, events));
         for event in events {
             // The registry that emitted them has counted these for its metrics.
@@ -69,7 +69,7 @@ impl Monitor {
     }
 
     /// Takes in the heartbeat that was just accepted from this key.
-    pub(crate) fn heard(&mut self, state: &State, key: &PublicKey, at: Moment) {
+    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: Moment) {
         let node = state.nodes.by_key(key);
         let node = node.filter(|node| member_of(state, node).is_some());
         if let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) {
@@ -81,7 +81,7 @@ impl Monitor {
     }
 
     /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
-    pub(crate) fn review(&mut self, state: &State, verdicts: &Verdicts, out: &mut Output) {
+    pub(crate) fn review(&mut self, state: &KernelState, verdicts: &Verdicts, out: &mut Output) {
         let at = out.at;
         let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
         let mut followed = self.follow(out, 0);
@@ -109,10 +109,10 @@ impl Monitor {
         for (node, stage) in self.incidents.awaited() {
             match stage {
                 IncidentStage::Synced if is_synced(state, verdicts, &node) => {
-                    out.event(&Occurrence::CaughtUp { node });
+                    out.event(&ClusterEvent::CaughtUp { node });
                 }
                 IncidentStage::Voting if is_healed(state, verdicts, &node, at.now) => {
-                    out.event(&Occurrence::StartedVoting { node });
+                    out.event(&ClusterEvent::StartedVoting { node });
                 }
                 _ => {}
             }
@@ -126,13 +126,13 @@ impl Monitor {
     }
 
     /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
-    fn repeat_lost_epoch(&self, state: &State, out: &mut Output) {
+    fn repeat_lost_epoch(&self, state: &KernelState, out: &mut Output) {
         let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
             return;
         };
         let labels = set.members().iter().map(|member| member.node_id.clone());
         if labels.clone().collect::<BTreeSet<_>>() != *self.incidents.validators() {
-            out.event(&Occurrence::EpochInForce {
+            out.event(&ClusterEvent::EpochInForce {
                 epoch: set.epoch(),
                 validators: labels.collect(),
                 quorum: set.quorum(),
@@ -153,7 +153,7 @@ impl Monitor {
     }
 
     /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
-    fn measure(&mut self, state: &State, out: &mut Output) {
+    fn measure(&mut self, state: &KernelState, out: &mut Output) {
         let at = out.at;
         let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
         let mut before = std::mem::take(&mut self.meters);
@@ -172,7 +172,7 @@ impl Monitor {
                 let is_due = at.wall_ms >= ended + timeout || witnesses().all(|w| covers_end(&w));
                 let waits = witnesses().filter(covers_end).map(|(wait, _)| wait);
                 if let Some(longest_wait_ms) = median(waits).filter(|_| is_due) {
-                    out.event(&Occurrence::IncidentMeasured {
+                    out.event(&ClusterEvent::IncidentMeasured {
                         incident,
                         longest_wait_ms,
                     });
@@ -182,7 +182,7 @@ impl Monitor {
         }
     }
 
-    fn sample(&mut self, state: &State, verdicts: &Verdicts, at: Moment) {
+    fn sample(&mut self, state: &KernelState, verdicts: &Verdicts, at: Moment) {
         // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
         let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
         let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
@@ -226,7 +226,7 @@ impl Monitor {
 }
 
 /// Returns the heartbeats of the nodes that report now. Strangers are left out: they could crowd out the others.
-fn readings<'a>(state: &'a State, verdicts: &Verdicts, now: Now) -> Vec<NodeReading<'a>> {
+fn readings<'a>(state: &'a KernelState, verdicts: &Verdicts, now: Now) -> Vec<NodeReading<'a>> {
     let max_age = 2 * state.rules.timings.heartbeat_interval;
     let reading = |node: &'a Node| {
         let (at, beat) = node.live.beat.as_ref()?;
@@ -243,12 +243,12 @@ fn readings<'a>(state: &'a State, verdicts: &Verdicts, now: Now) -> Vec<NodeRead
 
 /// Whether a node's silence is no sign of its failure: it is being upgraded, or the registry hears no other validator either.
 /// If it has failed after all, the decision to replace it opens the incident.
-fn is_excused(state: &State, label: &NodeId, now: Now) -> bool {
+fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
     let nodes = state.nodes.all();
     let instance = nodes
         .get(label)
         .and_then(|node| node.record.instance.as_ref());
-    let until = instance.and_then(|instance| state.claims.excused_until(instance));
+    let until = instance.and_then(|instance| state.feature_requests.excused_until(instance));
     let others = nodes.values().filter(|node| node.record.label != *label);
     let mut others = others
         .filter(|node| member_of(state, node).is_some())
@@ -263,7 +263,7 @@ fn is_excused(state: &State, label: &NodeId, now: Now) -> bool {
 }
 
 /// Returns the validators before the first of these events.
-fn validators_before(state: &State, events: &[Event]) -> BTreeSet<NodeId> {
+fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return BTreeSet::new();
     };
@@ -280,7 +280,7 @@ fn validators_before(state: &State, events: &[Event]) -> BTreeSet<NodeId> {
 }
 
 /// Returns the earliest time at which the failure may have occurred: the last sign that its validators worked.
-fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
+fn onset_ms(state: &KernelState, timeline: &Timeline, at: Moment) -> u64 {
     let last_sign = |node: &Node| {
         let silence = state.conduct.silences().get(&node.record.public_key);
         let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote));
@@ -298,28 +298,33 @@ fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
     onset.max(detected.saturating_sub(waits::KEPT_MS))
 }
 
-fn member_of<'a>(state: &'a State, node: &Node) -> Option<&'a Member> {
+fn member_of<'a>(state: &'a KernelState, node: &Node) -> Option<&'a Member> {
     let validators = &state.membership.chain()?.validators;
     validators.member(&node.record.public_key)
 }
 
 /// Returns the condition of a validator, as the planner sees it.
-fn condition(state: &State, verdicts: &Verdicts, node: &Node, now: Now) -> Option<Condition> {
+fn condition(
+    state: &KernelState,
+    verdicts: &Verdicts,
+    node: &Node,
+    now: Now,
+) -> Option<ValidatorCondition> {
     let member = member_of(state, node)?;
     Some(seats::seat(state, member, verdicts, None, now).condition)
 }
 
-fn is_synced(state: &State, verdicts: &Verdicts, label: &NodeId) -> bool {
+fn is_synced(state: &KernelState, verdicts: &Verdicts, label: &NodeId) -> bool {
     let (node, verdict) = (state.nodes.all().get(label), verdicts.get(label));
     node.is_some_and(|node| node.live.caught_up_since.is_some())
         && verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
 }
 
 /// Whether a validator has caught up and votes, and is not about to be replaced.
-fn is_healed(state: &State, verdicts: &Verdicts, label: &NodeId, now: Now) -> bool {
+fn is_healed(state: &KernelState, verdicts: &Verdicts, label: &NodeId, now: Now) -> bool {
     let node = state.nodes.all().get(label);
     let node = node.filter(|_| is_synced(state, verdicts, label));
-    node.and_then(|node| condition(state, verdicts, node, now)) == Some(Condition::Live)
+    node.and_then(|node| condition(state, verdicts, node, now)) == Some(ValidatorCondition::Live)
 }
 
 #[cfg(test)]

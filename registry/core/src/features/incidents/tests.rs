@@ -1,4 +1,4 @@
-//! Logs are written as [`Occurrence`]s, so that a renamed code or field fails here.
+//! Logs are written as [`ClusterEvent`]s, so that a renamed code or field fails here.
 
 use IncidentStage::{Detected, QuorumLost, Seated, Started, Synced, Voting};
 use axolotl_common::{
@@ -23,8 +23,8 @@ fn node(number: u64) -> NodeId {
     NodeId::numbered(number)
 }
 
-fn exited(number: u64) -> Occurrence {
-    Occurrence::Exited {
+fn exited(number: u64) -> ClusterEvent {
+    ClusterEvent::Exited {
         node: node(number),
         how: Crash::Signal { signal: 9 },
         wait_ms: 250,
@@ -32,62 +32,62 @@ fn exited(number: u64) -> Occurrence {
     }
 }
 
-fn failed(number: u64, why: Reason) -> Occurrence {
+fn failed(number: u64, why: Reason) -> ClusterEvent {
     let node = node(number);
-    Occurrence::Failed { node, why }
+    ClusterEvent::Failed { node, why }
 }
 
-fn silent(number: u64) -> Occurrence {
+fn silent(number: u64) -> ClusterEvent {
     failed(number, Reason::Silent { seconds: Some(15) })
 }
 
-fn restarted(number: u64) -> Occurrence {
+fn restarted(number: u64) -> ClusterEvent {
     let (node, runtime) = (node(number), RuntimeInfo::Process { pid: 1 });
-    Occurrence::Restarted { node, runtime }
+    ClusterEvent::Restarted { node, runtime }
 }
 
-fn spawned(number: u64) -> Occurrence {
+fn spawned(number: u64) -> ClusterEvent {
     let (node, runtime) = (node(number), RuntimeInfo::Process { pid: 1 });
-    Occurrence::Spawned { node, runtime }
+    ClusterEvent::Spawned { node, runtime }
 }
 
-fn added(number: u64, replaces: u64) -> Occurrence {
+fn added(number: u64, replaces: u64) -> ClusterEvent {
     let why = Need::Failed {
         node: node(replaces),
         why: Reason::CrashLoop,
     };
     let node = node(number);
-    Occurrence::NodeAdded { node, why }
+    ClusterEvent::NodeAdded { node, why }
 }
 
-fn synced(number: u64) -> Occurrence {
-    Occurrence::CaughtUp { node: node(number) }
+fn synced(number: u64) -> ClusterEvent {
+    ClusterEvent::CaughtUp { node: node(number) }
 }
 
-fn voting(number: u64) -> Occurrence {
-    Occurrence::StartedVoting { node: node(number) }
+fn voting(number: u64) -> ClusterEvent {
+    ClusterEvent::StartedVoting { node: node(number) }
 }
 
-fn epoch(validators: &[u64]) -> Occurrence {
-    Occurrence::EpochInForce {
+fn epoch(validators: &[u64]) -> ClusterEvent {
+    ClusterEvent::EpochInForce {
         epoch: Epoch(1),
         validators: validators.iter().copied().map(node).collect(),
         quorum: 3,
     }
 }
 
-fn ballot(why: Opening) -> Occurrence {
+fn ballot(why: Opening) -> ClusterEvent {
     let id = StartId([1; 16]);
     let start = RegistryStart { counter: 1, id };
-    Occurrence::Recovery(Milestone::BallotOpened {
+    ClusterEvent::Recovery(Milestone::BallotOpened {
         ballot: Ballot { start, attempt: 1 },
         epoch: Epoch(0),
         why,
     })
 }
 
-fn signed() -> Occurrence {
-    Occurrence::Recovery(Milestone::RecordSigned(Staging {
+fn signed() -> ClusterEvent {
+    ClusterEvent::Recovery(Milestone::RecordSigned(Staging {
         epoch: Epoch(1),
         new_validators: 4,
         new_staged: 4,
@@ -107,7 +107,7 @@ struct Log {
 }
 
 impl Log {
-    fn of(occurrences: impl IntoIterator<Item = Occurrence>) -> Self {
+    fn of(occurrences: impl IntoIterator<Item = ClusterEvent>) -> Self {
         let mut log = Self {
             incidents: Incidents::new((1..=4).map(node).collect()),
             second: 0,
@@ -118,7 +118,7 @@ impl Log {
         log
     }
 
-    fn extend(&mut self, occurrences: impl IntoIterator<Item = Occurrence>) {
+    fn extend(&mut self, occurrences: impl IntoIterator<Item = ClusterEvent>) {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
@@ -163,7 +163,7 @@ fn each_way_of_healing_is_one_incident() {
         node: node(3),
         why: Reason::DataLost,
     };
-    let stopped = Occurrence::Stopped {
+    let stopped = ClusterEvent::Stopped {
         node: node(3),
         how: Stop::ByHand,
     };
@@ -203,7 +203,7 @@ fn each_way_of_healing_is_one_incident() {
             vec![(Detected, 3), (Seated, 0), (Voting, 5)],
         ),
         (
-            vec![Occurrence::Waiting(unfit), epoch(&[1, 2, 4])],
+            vec![ClusterEvent::Waiting(unfit), epoch(&[1, 2, 4])],
             Resolution::Removal,
             vec![(Detected, 3), (Seated, 0)],
         ),
@@ -223,7 +223,7 @@ fn each_way_of_healing_is_one_incident() {
 
 #[test]
 fn planned_work_and_other_nodes_open_none() {
-    let drained = Occurrence::Stopped {
+    let drained = ClusterEvent::Stopped {
         node: node(2),
         how: Stop::Drained,
     };
@@ -244,7 +244,7 @@ fn planned_work_and_other_nodes_open_none() {
 fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
     let crash = || [exited(3), restarted(3), synced(3), voting(3)];
     let mut log = Log::of(crash());
-    log.extend([Occurrence::IncidentMeasured {
+    log.extend([ClusterEvent::IncidentMeasured {
         incident: 3,
         longest_wait_ms: Some(80),
     }]);
@@ -313,15 +313,15 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
 #[test]
 fn a_quorum_that_returns_is_no_recovery() {
     let (unsealed, quorum) = (3, 3);
-    let registry_restarted = Occurrence::Started {
+    let registry_restarted = ClusterEvent::Started {
         start: 2,
         chain_id: ChainId(1),
         nodes: 4,
     };
     for end in [
-        Occurrence::Recovery(Milestone::QuorumReturned),
-        Occurrence::Recovery(Milestone::GivenUp { unsealed, quorum }),
-        Occurrence::Recovery(Milestone::TakenOver { sealed: false }),
+        ClusterEvent::Recovery(Milestone::QuorumReturned),
+        ClusterEvent::Recovery(Milestone::GivenUp { unsealed, quorum }),
+        ClusterEvent::Recovery(Milestone::TakenOver { sealed: false }),
         registry_restarted,
     ] {
         let mut log = Log::of([silent(3), ballot(Opening::QuorumLost), silent(4)]);
@@ -344,18 +344,18 @@ fn faults_of_a_running_validator_open_one() {
     };
     let runtime = || RuntimeInfo::Process { pid: 1 };
     for fault in [
-        Occurrence::NotVoting {
+        ClusterEvent::NotVoting {
             node: node(3),
             symptom: symptom(),
         },
-        Occurrence::Equivocated {
+        ClusterEvent::Equivocated {
             node: node(3),
             symptom: symptom(),
         },
-        Occurrence::DataLost { node: node(3) },
+        ClusterEvent::DataLost { node: node(3) },
     ] {
         let cause = Notice::from(&fault);
-        let by_hand = Occurrence::StartedByHand {
+        let by_hand = ClusterEvent::StartedByHand {
             node: node(3),
             runtime: runtime(),
         };

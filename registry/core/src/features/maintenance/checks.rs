@@ -28,10 +28,10 @@ use crate::{
         observe::{candidates, cordon::excused, snapshot},
         planner::{
             cordon::shortfall,
-            observed::{Seat, Stage},
-            permits::{Brake, Operation},
+            observed::{CandidateStage, Seat},
+            permits::{Inhibitor, Operation},
         },
-        state::State,
+        state::KernelState,
     },
     mutant,
     types::replicas::{ControlPlane, MemberHealth, StoreMember},
@@ -53,7 +53,7 @@ fn blocked(why: impl Into<Notice>) -> MaintenanceRefusal {
 
 /// Returns the voting members of etcd that may be in a zone: those on its hosts, or else all whose place is unknown.
 pub(crate) fn store_members<'a>(
-    state: &State,
+    state: &KernelState,
     control: &'a ControlPlane,
     zone: &Zone,
 ) -> Vec<&'a StoreMember> {
@@ -186,8 +186,8 @@ impl ZoneCheck<'_> {
             return Err(MaintenanceRefusal::AwaitingHeartbeats);
         }
         let observed = &self.deployment.observed;
-        if let Some(brake) = self.brake() {
-            return Err(blocked(&brake));
+        if let Some(inhibitor) = self.inhibitor() {
+            return Err(blocked(&inhibitor));
         }
         // One that was requested during the maintenance waits for its end.
         let upgrades = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
@@ -245,13 +245,15 @@ impl ZoneCheck<'_> {
     }
 
     /// Returns why the registry could not replace a validator.
-    fn brake(&self) -> Option<Brake> {
+    fn inhibitor(&self) -> Option<Inhibitor> {
         let lasting = self
             .deployment
             .permits
             .lasting_refusal(Operation::ChangeValidators);
         let recovers = self.deployment.observed.recovering.is_some();
-        lasting.cloned().or(recovers.then_some(Brake::Recovering))
+        lasting
+            .cloned()
+            .or(recovers.then_some(Inhibitor::Recovering))
     }
 
     /// Whether this process is too young to tell a failure from a report that has yet to come.
@@ -263,7 +265,7 @@ impl ZoneCheck<'_> {
                 && !cluster.kernel.is_cordoned(&node.record.label)
         };
         self.now < cluster.kernel.rules.timings.unhealthy_after
-            && (self.brake().is_some()
+            && (self.inhibitor().is_some()
                 || (!control.replicas.is_empty() && control.store.is_empty())
                 || cluster.kernel.nodes.all().values().any(is_unheard))
     }
@@ -346,7 +348,7 @@ impl ZoneCheck<'_> {
         self.is_current(node)
             && match seats.find(|seat| seat.member.public_key == node.record.public_key) {
                 Some(seat) => seat.condition.votes(),
-                None => candidates::stage(node, self.health(node)) == Stage::Ready,
+                None => candidates::stage(node, self.health(node)) == CandidateStage::Ready,
             }
     }
 }

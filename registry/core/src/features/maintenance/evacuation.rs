@@ -9,7 +9,7 @@ use axolotl_common::{Member, Zone};
 use crate::{
     kernel::planner::{
         View,
-        observed::{Candidate, Observed, Seat, Stage},
+        observed::{Candidate, CandidateStage, Observed, Seat},
         permits::Operation,
         propose, ready_member, swapped,
     },
@@ -30,7 +30,7 @@ fn successors<'a>(observed: &'a Observed, zone: &Zone) -> Vec<(&'a Seat, Option<
     let is_usable = |spare: &&Candidate| {
         let is_stuck = matches!(
             spare.stage,
-            Stage::Coming(Reason::CrashLoop | Reason::OtherProtocol | Reason::Unheard)
+            CandidateStage::Coming(Reason::CrashLoop | Reason::OtherProtocol | Reason::Unheard)
         );
         !is_stuck && spare.zone.as_ref() != Some(zone)
     };

@@ -11,7 +11,7 @@
 //! `Operator::maintain` takes the requests, and `ReconcilerInputs::plan` advances the stage.
 //! `scaling::spares` starts the spares.
 //!
-//! The kernel sees only a cordon (`Maintenance::claim`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
+//! The kernel sees only a cordon (`Maintenance::cordon_request`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
 //! seats, and `kernel::planner::cordon` keeps a quorum outside the zone.
 
 pub(crate) mod checks;
@@ -25,10 +25,10 @@ use axolotl_common::NodeId;
 use self::types::{MaintenanceEvent, Reservation, ReservationStage};
 use crate::{
     Now,
-    kernel::claims::ZoneClaim,
+    kernel::feature_requests::CordonRequest,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
-        occurrence::Occurrence,
         stored::Write,
     },
 };
@@ -61,8 +61,8 @@ impl Maintenance {
     }
 
     /// Returns the cordon that the kernel is to honour.
-    pub(crate) fn claim(&self) -> Option<ZoneClaim> {
-        self.in_force().map(|one| ZoneClaim {
+    pub(crate) fn cordon_request(&self) -> Option<CordonRequest> {
+        self.in_force().map(|one| CordonRequest {
             zone: one.zone.clone(),
             nodes: one.nodes.clone(),
             drains: one.stage == ReservationStage::Held,
@@ -107,7 +107,7 @@ impl Maintenance {
             let zone = reservation.zone.clone();
             reservation.expired = true;
             self.put(Some(reservation), out);
-            out.event(&Occurrence::Maintenance(
+            out.event(&ClusterEvent::Maintenance(
                 MaintenanceEvent::MaintenanceExpired { zone },
             ));
         }

@@ -13,12 +13,12 @@ use crate::{
     cluster::Cluster,
     kernel::{
         fleet::lifecycle::{Managed, Starter},
-        state::State,
+        state::KernelState,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::Output,
-        occurrence::Occurrence,
-        refusal::{FieldFault, Refusal},
+        refusal::{CallRefusal, RequestFieldFault},
     },
 };
 
@@ -37,12 +37,12 @@ pub(crate) fn begin(
     check: &ZoneCheck<'_>,
     request: &BeginMaintenance,
     wall_ms: u64,
-) -> Result<Decided, Refusal> {
+) -> Result<Decided, CallRefusal> {
     if !(1..=MAX_MAINTENANCE_S).contains(&request.duration_s) {
         let max = MAX_MAINTENANCE_S as usize;
-        return Err(Refusal::Invalid {
+        return Err(CallRefusal::Invalid {
             field: "duration_s",
-            fault: FieldFault::Count { min: 1, max },
+            fault: RequestFieldFault::Count { min: 1, max },
         });
     }
     let zone = request.zone.clone();
@@ -104,14 +104,14 @@ pub(crate) fn advance(cluster: &mut Cluster, mut reservation: Reservation, out: 
     } else {
         let zone = reservation.zone;
         cluster.maintenance.put(None, out);
-        out.event(&Occurrence::Maintenance(
+        out.event(&ClusterEvent::Maintenance(
             MaintenanceEvent::MaintenanceEnded { zone },
         ));
     }
 }
 
 /// Starts the stopped nodes of a returning zone: to a runtime, the shutdown of a machine looks like a stop by hand.
-pub(crate) fn revive(state: &mut State, reservation: &Reservation, out: &mut Output) {
+pub(crate) fn revive(state: &mut KernelState, reservation: &Reservation, out: &mut Output) {
     if reservation.stage != ReservationStage::Returning {
         return;
     }

@@ -18,8 +18,8 @@ use crate::{
             candidates,
             cordon::{excused, excused_spares},
         },
-        planner::observed::Stage,
-        state::State,
+        planner::observed::CandidateStage,
+        state::KernelState,
     },
     types::{replicas::ControlPlane, text::rfc3339},
 };
@@ -70,9 +70,9 @@ pub(crate) fn explains(
         }
         Warning::SparesMissing { wanted, .. } => {
             let all = candidates::candidates(&cluster.kernel, &cluster.kernel.verdicts(now), now);
-            let others = all
-                .iter()
-                .filter(|one| one.stage == Stage::Ready && !cluster.kernel.is_cordoned(&one.label));
+            let others = all.iter().filter(|one| {
+                one.stage == CandidateStage::Ready && !cluster.kernel.is_cordoned(&one.label)
+            });
             others.count() + excused_spares(&cluster.kernel).count() >= *wanted
         }
         _ => false,
@@ -80,7 +80,7 @@ pub(crate) fn explains(
 }
 
 /// The same for a warning about disks.
-pub(crate) fn explains_disk(state: &State, warning: &DiskWarning) -> bool {
+pub(crate) fn explains_disk(state: &KernelState, warning: &DiskWarning) -> bool {
     let DiskWarning::FullCopiesMissing { have, wanted, .. } = warning else {
         return false;
     };

@@ -13,7 +13,7 @@ use crate::{
     kernel::{
         fleet::lifecycle::Managed,
         nodes::{Node, liveness::Verdicts},
-        state::State,
+        state::KernelState,
     },
 };
 
@@ -49,7 +49,7 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &Verdicts) -> ObserverFleet
 }
 
 /// Returns the nodes whose reports about load count: those that report in time, and are no strangers.
-fn reporters(state: &State, now: Now) -> impl Iterator<Item = &Node> {
+fn reporters(state: &KernelState, now: Now) -> impl Iterator<Item = &Node> {
     state.nodes.all().values().filter(move |node| {
         let beat = node.live.beat.as_ref();
         let in_time = beat
@@ -59,7 +59,7 @@ fn reporters(state: &State, now: Now) -> impl Iterator<Item = &Node> {
 }
 
 /// Returns the load in the unit of the target; `None` when nobody reports.
-pub(crate) fn load(state: &State, target: LoadTarget, now: Now) -> Option<u64> {
+pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<u64> {
     let mut load = None;
     for node in reporters(state, now) {
         let beat = node.live.beat.as_ref();

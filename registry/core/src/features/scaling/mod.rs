@@ -14,7 +14,7 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::planner::{desired::Desired, observed::Observed},
-    types::{call::CallError, effect::Output, refusal::Refusal, stored::Write},
+    types::{call::CallError, effect::Output, refusal::CallRefusal, stored::Write},
 };
 
 /// Adapts the number of observers to the load. Returns the decision, if there is one.
@@ -46,13 +46,13 @@ pub(crate) fn request_observers(
     out: &mut Output,
 ) -> Result<ObserverEvent, CallError> {
     if cluster.kernel.membership.chain().is_none() {
-        return Err(Refusal::StillForming.into());
+        return Err(CallRefusal::StillForming.into());
     }
     let rules = cluster.kernel.rules.observers;
     if !(rules.min..=rules.max).contains(&requested) {
         let (min, max) = (rules.min, rules.max);
         let target = requested;
-        return Err(Refusal::ObserverLimits { target, min, max }.into());
+        return Err(CallRefusal::ObserverLimits { target, min, max }.into());
     }
     out.persist(Write::Observers(requested));
     cluster.scaling.requested = requested;

@@ -9,8 +9,8 @@ use crate::{
     kernel::{
         nodes::liveness::{RuntimeFact, Verdicts},
         observe::candidates,
-        planner::observed::{Candidate, Seat, Stage},
-        state::State,
+        planner::observed::{Candidate, CandidateStage, Seat},
+        state::KernelState,
     },
     types::reason::Reason,
 };
@@ -38,7 +38,7 @@ pub(crate) fn limits(
 
 /// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
 /// more node stays free: a spare that filled the disk would stop every validator.
-fn disk_room(state: &State, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
+fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
     if !state.rules.shares_disk || state.rules.spare_nodes == 0 {
         return None;
     }
@@ -52,16 +52,18 @@ fn disk_room(state: &State, seats: &[Seat], candidates: &[Candidate]) -> Option<
     reports.sort_by_key(|one| one.data_bytes);
     let typical = reports.get(reports.len().saturating_sub(1) / 2)?;
     let copies = typical.disk_free_bytes.checked_div(typical.data_bytes)?;
-    let joining = candidates.iter().filter(|one| one.stage != Stage::Ready);
+    let joining = candidates
+        .iter()
+        .filter(|one| one.stage != CandidateStage::Ready);
     let copies = usize::try_from(copies).unwrap_or(usize::MAX);
     Some(copies.saturating_sub(1 + joining.count()))
 }
 
 /// Returns the progress of the registered candidates.
-pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
+pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
     let report = |candidate: &Candidate| {
         let node = state.nodes.all().get(&candidate.label)?;
-        let loops = candidate.stage == Stage::Coming(Reason::CrashLoop);
+        let loops = candidate.stage == CandidateStage::Coming(Reason::CrashLoop);
         let beat = node.live.beat.as_ref().filter(|_| !loops);
         let copies =
             beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
@@ -72,7 +74,8 @@ pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<
         });
         Some(SpareReport {
             label: candidate.label.clone(),
-            is_sound: candidate.stage == Stage::Ready || state.is_excused(&node.record, now),
+            is_sound: candidate.stage == CandidateStage::Ready
+                || state.is_excused(&node.record, now),
             has_voted: state.membership.has_named(&node.record.public_key),
             is_excused: copies || awaits_runtime,
             position: beat.map(|(_, beat)| beat.height),
@@ -82,9 +85,12 @@ pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<
 }
 
 /// Returns how many nodes could replace a validator now, and how many more are on their way.
-pub(crate) fn count(state: &State, verdicts: &Verdicts, now: Now) -> (usize, usize) {
+pub(crate) fn count(state: &KernelState, verdicts: &Verdicts, now: Now) -> (usize, usize) {
     let all = candidates::candidates(state, verdicts, now);
-    let ready = all.iter().filter(|one| one.stage == Stage::Ready).count();
+    let ready = all
+        .iter()
+        .filter(|one| one.stage == CandidateStage::Ready)
+        .count();
     (ready, all.len() - ready)
 }
 

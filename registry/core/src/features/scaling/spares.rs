@@ -14,7 +14,7 @@ use crate::{
         View, cordon,
         desired::Desired,
         is_victim,
-        observed::{Candidate, Condition, Observed, Seat, Stage},
+        observed::{Candidate, CandidateStage, Observed, Seat, ValidatorCondition},
         permits::Operation,
         placement::Occupancy,
         propose, ready_member, swapped, vacancies, victims,
@@ -59,7 +59,7 @@ pub(crate) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
         && kept(view.desired, view.observed).any(|spare| {
             let syncs = matches!(
                 spare.stage,
-                Stage::Coming(Reason::Starting | Reason::NoHeartbeatYet | Reason::Syncing)
+                CandidateStage::Coming(Reason::Starting | Reason::NoHeartbeatYet | Reason::Syncing)
             );
             syncs && spare.instance.as_ref().is_some_and(|(own, _)| own == label)
         })
@@ -69,7 +69,7 @@ pub(crate) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
 pub(crate) fn maintain(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
     let observed = view.observed;
     for spare in kept(view.desired, observed) {
-        if let Stage::Coming(why) = &spare.stage {
+        if let CandidateStage::Coming(why) = &spare.stage {
             let (node, why) = (spare.label.clone(), why.clone());
             plan.waiting.push(Waiting::SpareNotReady { node, why });
         }
@@ -127,7 +127,7 @@ fn rebalance(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
     let View {
         desired, observed, ..
     } = view;
-    let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
+    let votes = |seat: &Seat| seat.lately && seat.condition == ValidatorCondition::Live;
     let is_at_rest = observed.pending.is_none()
         && may_rebalance(desired, observed, limits)
         && plan
@@ -159,7 +159,7 @@ fn may_rebalance(desired: &Desired, observed: &Observed, limits: SpareLimits) ->
 pub(crate) fn is_unsettled(desired: &Desired, observed: &Observed, limits: SpareLimits) -> bool {
     let has_spare = |seat: &Seat| {
         let mut all = observed.candidates.iter();
-        all.any(|spare| spare.stage == Stage::Ready && observed.may_take(spare, seat))
+        all.any(|spare| spare.stage == CandidateStage::Ready && observed.may_take(spare, seat))
     };
     victims(observed).into_iter().any(has_spare)
         || (may_rebalance(desired, observed, limits)

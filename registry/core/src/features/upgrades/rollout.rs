@@ -30,10 +30,10 @@ use crate::{
         fleet::lifecycle::Managed,
         nodes::{Node, liveness::RuntimeFact},
         observe::candidates,
-        state::State,
+        state::KernelState,
     },
     mutant,
-    types::instance::End,
+    types::instance::EndCause,
 };
 
 /// Time for which an upgraded node must vote before the next one has its turn: longer than a round that fails.
@@ -41,7 +41,7 @@ pub(crate) const VOTES_FOR: Duration = Duration::from_secs(3);
 
 /// Returns the managed nodes that run another release than they are to run. Nodes that are stopped, or leave, get
 /// theirs when they are started again.
-pub(crate) fn runs_other_release(state: &State, upgrade: &Upgrade) -> Vec<NodeId> {
+pub(crate) fn runs_other_release(state: &KernelState, upgrade: &Upgrade) -> Vec<NodeId> {
     let managed = state.fleet.managed().values();
     let outdated = managed.filter(|managed| {
         is_run(state, managed) && managed.record.release.as_deref() != upgrade.target()
@@ -50,7 +50,7 @@ pub(crate) fn runs_other_release(state: &State, upgrade: &Upgrade) -> Vec<NodeId
 }
 
 /// Whether a node runs, or is started again.
-fn is_run(state: &State, managed: &Managed) -> bool {
+fn is_run(state: &KernelState, managed: &Managed) -> bool {
     managed.is_wanted() && (managed.is_running() || !candidates::is_given_up(state, managed))
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn rollout(cluster: &Cluster, now: Now) -> Option<Rollout> {
 }
 
 /// Whether the validators that say that they vote are a quorum together with this instance.
-fn has_quorum_with(state: &State, label: &NodeId, now: Now) -> bool {
+fn has_quorum_with(state: &KernelState, label: &NodeId, now: Now) -> bool {
     state.membership.chain().is_none_or(|chain| {
         let nodes = chain
             .validators
@@ -114,7 +114,7 @@ fn has_quorum_with(state: &State, label: &NodeId, now: Now) -> bool {
     })
 }
 
-fn report<'a>(state: &State, node: &'a Node, now: Now) -> Option<&'a Heartbeat> {
+fn report<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<&'a Heartbeat> {
     let (at, beat) = node.live.beat.as_ref()?;
     (now < *at + state.rules.timings.unhealthy_after).then_some(beat)
 }
@@ -157,7 +157,7 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
         loops(managed, now)
             || managed
                 .ended()
-                .is_some_and(|ended| matches!(ended.how, End::Crash(_)))
+                .is_some_and(|ended| matches!(ended.how, EndCause::Crash(_)))
             || cluster
                 .kernel
                 .nodes
@@ -217,7 +217,7 @@ fn awaits_blocks(cluster: &Cluster, upgrade: &Upgrade) -> bool {
 }
 
 /// Returns one of the revived validators that fail with their new release too, if they cost the quorum.
-fn relapse(state: &State, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setback)> {
+fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setback)> {
     let revived = upgrade
         .revived
         .iter()
@@ -229,7 +229,7 @@ fn relapse(state: &State, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setbac
             .get(label)
             .filter(|managed| managed.record.release.as_deref() == upgrade.target())?;
         let why = match managed.ended().map(|ended| ended.how.clone()) {
-            Some(End::Crash(how))
+            Some(EndCause::Crash(how))
                 if loops(managed, now) || managed.backoff.is_refused_repeatedly() =>
             {
                 Setback::ReleaseCrashed { how }
@@ -253,7 +253,7 @@ fn relapse(state: &State, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setbac
 }
 
 /// Whether the previous release has cost the quorum, so that a rollback would repair nothing.
-pub(crate) fn is_previous_failing(state: &State, upgrade: &Upgrade, now: Now) -> bool {
+pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: Now) -> bool {
     let failing = state.fleet.managed().values().filter(|managed| {
         managed.record.release == upgrade.previous
             && loops(managed, now)
@@ -266,7 +266,7 @@ pub(crate) fn is_previous_failing(state: &State, upgrade: &Upgrade, now: Now) ->
             .is_some_and(|chain| failing.count() >= chain.validators.blocking())
 }
 
-fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnStage {
+fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnStage {
     let managed = state.fleet.managed().get(&clock.node);
     let Some(managed) = managed.filter(|managed| is_run(state, managed)) else {
         return TurnStage::Gone;
@@ -281,7 +281,7 @@ fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnSt
     // On the way back a crash is no verdict: the release has proven itself.
     let is_new = upgrade.phase != UpgradePhase::RollingBack;
     let ended = managed.ended().filter(|_| is_new);
-    if let Some(End::Crash(how)) = ended.map(|ended| &ended.how) {
+    if let Some(EndCause::Crash(how)) = ended.map(|ended| &ended.how) {
         let how = how.clone();
         return TurnStage::Failed(Setback::ReleaseCrashed { how });
     }
@@ -315,7 +315,7 @@ fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnSt
 }
 
 /// Whether a node does its work at this time or later, as others see it.
-fn is_proven(state: &State, node: &Node, from: Now, now: Now) -> bool {
+fn is_proven(state: &KernelState, node: &Node, from: Now, now: Now) -> bool {
     let key = &node.record.public_key;
     match state.membership.has_or_gets_seat(key) {
         true => last_vote(state, key).is_some_and(|at| at >= from),
@@ -325,7 +325,7 @@ fn is_proven(state: &State, node: &Node, from: Now, now: Now) -> bool {
 
 /// Returns when the last vote of a validator arrived, by the reports of more others than may lie. A validator
 /// without others is believed.
-fn last_vote(state: &State, key: &PublicKey) -> Option<Now> {
+fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
     let set = &state.membership.chain()?.validators;
     if set.len() == 1 {
         let (at, beat) = state.nodes.by_key(key)?.live.beat.as_ref()?;
@@ -344,19 +344,19 @@ fn last_vote(state: &State, key: &PublicKey) -> Option<Now> {
 }
 
 /// Returns the newest fork of the chain, if the release before cannot follow it.
-pub(crate) fn fork_between(state: &State, upgrade: &Upgrade) -> Option<Fork> {
+pub(crate) fn fork_between(state: &KernelState, upgrade: &Upgrade) -> Option<Fork> {
     let fork = state.membership.chain()?.newest_fork();
     (fork > upgrade.fork).then_some(fork)
 }
 
 /// Returns whether the chain has a parameter record that the release before cannot follow.
-pub(crate) fn params_between(state: &State, upgrade: &Upgrade) -> bool {
+pub(crate) fn params_between(state: &KernelState, upgrade: &Upgrade) -> bool {
     let chain = state.membership.chain();
     chain.is_some_and(|chain| state.params_version(chain) > upgrade.params)
 }
 
 /// Returns a node whose data the release before cannot read any more, with the format of the data.
-pub(crate) fn converted(state: &State, upgrade: &Upgrade) -> Option<(NodeId, u32)> {
+pub(crate) fn converted(state: &KernelState, upgrade: &Upgrade) -> Option<(NodeId, u32)> {
     state.fleet.managed().values().find_map(|managed| {
         let record = &managed.record;
         let is_upgraded = record.release.as_ref() == Some(&upgrade.release);

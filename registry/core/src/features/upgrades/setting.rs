@@ -11,7 +11,9 @@ use serde::Serialize;
 use super::{steps::Upgrader, types::SeenReleases};
 use crate::{
     cluster::Cluster,
-    types::{call::CallError, effect::Output, plan::QuorumLack, refusal::Refusal, stored::Write},
+    types::{
+        call::CallError, effect::Output, plan::QuorumLack, refusal::CallRefusal, stored::Write,
+    },
 };
 
 /// The release in the settings of this process.
@@ -108,7 +110,7 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
     if let Some((n, quorum)) = sizes.filter(|(n, quorum)| n <= quorum) {
         let voting = n - 1;
         let lack = QuorumLack::Restart { voting, n, quorum };
-        return Err(Refusal::UpgradeStopsChain { lack }.into());
+        return Err(CallRefusal::UpgradeStopsChain { lack }.into());
     }
     let last = upgrader.cluster.upgrades.last();
     // An operator may have paused it, or allowed it to stop the chain.

@@ -19,11 +19,11 @@ use crate::{
     cluster::Cluster,
     types::{
         call::CallError,
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
-        instance::Command,
-        occurrence::Occurrence,
+        instance::RuntimeCommand,
         plan::QuorumLack,
-        refusal::{FieldFault, Refusal},
+        refusal::{CallRefusal, RequestFieldFault},
     },
 };
 
@@ -43,11 +43,11 @@ impl Upgrader<'_> {
     }
 
     pub(crate) fn event(&mut self, event: UpgradeEvent) {
-        self.out.event(&Occurrence::Upgrade(event));
+        self.out.event(&ClusterEvent::Upgrade(event));
     }
 
     /// Performs a step. Returns the command for the runtime, if there is one.
-    pub(crate) fn perform(&mut self, step: UpgradeStep) -> Option<Command> {
+    pub(crate) fn perform(&mut self, step: UpgradeStep) -> Option<RuntimeCommand> {
         // An operator may have decided otherwise since the plan was made.
         let upgrade = self.cluster.upgrades.last().cloned()?;
         match step {
@@ -80,7 +80,7 @@ impl Upgrader<'_> {
         None
     }
 
-    fn restart(&mut self, upgrade: Upgrade, node: NodeId) -> Option<Command> {
+    fn restart(&mut self, upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
         let is_other = managed.record.release.as_deref() != upgrade.target();
         let may_begin = upgrade.phase.is_active() && upgrade.turn.is_none();
@@ -102,10 +102,10 @@ impl Upgrader<'_> {
             .kernel
             .fleet
             .order_stop(&node, self.out)
-            .map(Command::Stop)
+            .map(RuntimeCommand::Stop)
     }
 
-    fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<Command> {
+    fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
         if !upgrade.phase.is_active() || managed.record.release.as_deref() == upgrade.target() {
             return None;
@@ -120,7 +120,7 @@ impl Upgrader<'_> {
             .kernel
             .fleet
             .order_stop(&node, self.out)
-            .map(Command::Stop)
+            .map(RuntimeCommand::Stop)
     }
 
     /// Ends a turn that went badly: the node goes back first, then those before it.
@@ -196,7 +196,7 @@ impl Upgrader<'_> {
     ) -> Result<UpgradeEvent, CallError> {
         check(request)?;
         let Some(chain) = self.cluster.kernel.membership.chain() else {
-            return Err(Refusal::StillForming.into());
+            return Err(CallRefusal::StillForming.into());
         };
         let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
         let is_halted = self.cluster.kernel.progress.is_halted();
@@ -205,7 +205,7 @@ impl Upgrader<'_> {
         if is_needed && !allow_stop {
             let voting = n - 1;
             let lack = QuorumLack::Restart { voting, n, quorum };
-            return Err(Refusal::UpgradeStopsChain { lack }.into());
+            return Err(CallRefusal::UpgradeStopsChain { lack }.into());
         }
         let managed = self
             .cluster
@@ -216,7 +216,7 @@ impl Upgrader<'_> {
             .filter(|m| m.is_wanted());
         let nodes = managed.count();
         if nodes == 0 {
-            return Err(Refusal::NothingToUpgrade.into());
+            return Err(CallRefusal::NothingToUpgrade.into());
         }
         let last = self.cluster.upgrades.last();
         let open = last.filter(|last| last.phase.is_active() || last.phase == UpgradePhase::Paused);
@@ -236,7 +236,7 @@ impl Upgrader<'_> {
             .filter(|m| m.is_wanted());
         if open.is_none() && wanted.all(|m| m.record.release.as_ref() == Some(&release)) {
             let release = request.release.clone();
-            return Err(Refusal::RunsRelease { release }.into());
+            return Err(CallRefusal::RunsRelease { release }.into());
         }
         let upgrade = match open {
             Some(open) if is_same(open) => Upgrade {
@@ -245,7 +245,7 @@ impl Upgrader<'_> {
             },
             Some(open) if !is_halted => {
                 let release = open.name.clone();
-                return Err(Refusal::UpgradeUnderWay { release }.into());
+                return Err(CallRefusal::UpgradeUnderWay { release }.into());
             }
             _ => {
                 let versions = self.cluster.kernel.nodes.all().values().filter_map(|node| {
@@ -298,7 +298,7 @@ impl Upgrader<'_> {
             )
         };
         let Some(upgrade) = self.cluster.upgrades.last().cloned().filter(fits) else {
-            return Err(Refusal::NoUpgrade.into());
+            return Err(CallRefusal::NoUpgrade.into());
         };
         let (phase, event) = match change {
             UpgradeChange::Pause => (UpgradePhase::Paused, UpgradeEvent::UpgradePaused),
@@ -306,14 +306,14 @@ impl Upgrader<'_> {
             UpgradeChange::Abort => {
                 if let Some((node, found)) = rollout::converted(&self.cluster.kernel, &upgrade) {
                     let known = upgrade.data_format;
-                    return Err(Refusal::NoWayBack { node, found, known }.into());
+                    return Err(CallRefusal::NoWayBack { node, found, known }.into());
                 }
                 if let Some(fork) = rollout::fork_between(&self.cluster.kernel, &upgrade) {
                     let known = upgrade.fork;
-                    return Err(Refusal::ForkBetween { fork, known }.into());
+                    return Err(CallRefusal::ForkBetween { fork, known }.into());
                 }
                 if rollout::params_between(&self.cluster.kernel, &upgrade) {
-                    return Err(Refusal::ParamsBetween.into());
+                    return Err(CallRefusal::ParamsBetween.into());
                 }
                 // The node whose turn it is goes back first, and has the whole time for it.
                 self.cluster.upgrades.reset_clock();
@@ -338,24 +338,24 @@ pub(crate) fn follow_turn(cluster: &mut Cluster, now: Now) {
     cluster.upgrades.tick(works, now);
 }
 
-fn check(request: &UpgradeRequest) -> Result<(), Refusal> {
-    let invalid = |field, fault| Err(Refusal::Invalid { field, fault });
+fn check(request: &UpgradeRequest) -> Result<(), CallRefusal> {
+    let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
     let release = &request.release;
     if release.is_empty() {
-        return invalid("release", FieldFault::Missing);
+        return invalid("release", RequestFieldFault::Missing);
     }
     if release.len() > MAX_RELEASE_LEN || release.chars().any(char::is_control) {
         let max = MAX_RELEASE_LEN;
-        return invalid("release", FieldFault::Characters { max });
+        return invalid("release", RequestFieldFault::Characters { max });
     }
     if request.max_unavailable != 1 {
         let (min, max) = (1, 1);
-        return invalid("max_unavailable", FieldFault::Count { min, max });
+        return invalid("max_unavailable", RequestFieldFault::Count { min, max });
     }
     let (min, max) = NODE_TIMEOUT_S;
     if !(min..=max).contains(&request.node_timeout_s) {
         let (min, max) = (min as usize, max as usize);
-        return invalid("node_timeout_s", FieldFault::Count { min, max });
+        return invalid("node_timeout_s", RequestFieldFault::Count { min, max });
     }
     Ok(())
 }

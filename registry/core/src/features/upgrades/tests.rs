@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 use self::network::{NEXT_FORK, Network};
 use super::{types::UpgradeChange, *};
-use crate::types::{call::CallError, refusal::Refusal};
+use crate::types::{call::CallError, refusal::CallRefusal};
 
 /// Steps in which an upgrade of four nodes, or its return, must end.
 const LONG: usize = 400;
@@ -246,8 +246,12 @@ fn an_operator_pauses_resumes_and_aborts() {
 fn three_validators_are_upgraded_only_where_the_chain_may_stop() {
     let mut network = Network::new(3);
     let refused = network.upgrade("good", false);
-    let stops =
-        |error: &CallError| matches!(error, CallError::Refused(Refusal::UpgradeStopsChain { .. }));
+    let stops = |error: &CallError| {
+        matches!(
+            error,
+            CallError::Refused(CallRefusal::UpgradeStopsChain { .. })
+        )
+    };
     assert!(refused.is_err_and(|error| stops(&error)));
     network.upgrade("good", true).unwrap();
     network.run(LONG, |network| {

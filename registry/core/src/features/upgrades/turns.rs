@@ -16,7 +16,7 @@ use crate::{
     features::scaling::spares,
     kernel::planner::{
         PlannedRestart, View, failed,
-        observed::{NEWS_GRACE, Place, Seat},
+        observed::{NEWS_GRACE, ObservedInstance, Seat},
         permits::Operation,
     },
     mutant,
@@ -157,7 +157,7 @@ enum RestartCost {
 
 /// Returns what the restart of this instance costs the chain. A registry that has just started does not know yet which
 /// validators vote.
-fn cost(view: View<'_>, place: &Place) -> RestartCost {
+fn cost(view: View<'_>, place: &ObservedInstance) -> RestartCost {
     let is_known = view.now >= view.observed.rules.timings.unhealthy_after;
     let mut seats = view.observed.seats.iter();
     match seats.find(|seat| runs_as(seat, &place.label)) {
@@ -168,7 +168,7 @@ fn cost(view: View<'_>, place: &Place) -> RestartCost {
 }
 
 /// Returns the node whose turn is next.
-fn next<'a>(view: View<'a>, rollout: &Rollout) -> Option<&'a Place> {
+fn next<'a>(view: View<'a>, rollout: &Rollout) -> Option<&'a ObservedInstance> {
     let places = view.observed.places.iter();
     let others = places.filter(|place| rollout.others.contains(&place.label));
     others.min_by_key(|place| {
@@ -183,7 +183,7 @@ fn next<'a>(view: View<'a>, rollout: &Rollout) -> Option<&'a Place> {
 }
 
 /// Returns why a node must not be restarted now.
-fn hold(view: View<'_>, rollout: &Rollout, place: &Place, plan: &Plan) -> Option<Hold> {
+fn hold(view: View<'_>, rollout: &Rollout, place: &ObservedInstance, plan: &Plan) -> Option<Hold> {
     let observed = view.observed;
     let node = place.label.clone();
     let cost = cost(view, place);

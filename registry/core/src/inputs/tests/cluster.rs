@@ -8,7 +8,7 @@ use super::*;
 /// Four validators under a registry, and the events that it has stored.
 pub(crate) struct Cluster<'a> {
     pub(crate) life: Life<'a>,
-    pub(crate) machine: Vec<Found>,
+    pub(crate) machine: Vec<ListedInstance>,
     pub(crate) events: Vec<Event>,
     pub(crate) seq: [u64; NODES as usize + 1],
 }
@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
         let exit = Exit::Crash(Crash::Unseen);
         self.input(|core, at| {
             core.runtime()
-                .instance_changed(at, Change::Ended { node, token, exit })
+                .instance_changed(at, RuntimeChange::Ended { node, token, exit })
         });
         let instance = Instance {
             generation: 2,

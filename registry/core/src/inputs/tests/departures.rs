@@ -110,7 +110,7 @@ fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
             site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Approved));
         assert_eq!(
             refused.unwrap_err().to_string(),
-            Refusal::EarlierKey {
+            CallRefusal::EarlierKey {
                 node: label(5),
                 now: label(later)
             }
@@ -148,7 +148,7 @@ fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
 fn finds_place(site: &mut Site<'_>, node: u8, incarnation: u64) -> bool {
     match site.register(node, node, node, incarnation) {
         Ok(_) => true,
-        Err(CallError::Refused(Refusal::Full)) => false,
+        Err(CallError::Refused(CallRefusal::Full)) => false,
         Err(other) => panic!("node{node}: {other}"),
     }
 }

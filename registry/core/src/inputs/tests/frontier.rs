@@ -14,7 +14,7 @@ use super::{
     owners::{node, owned_settings},
     *,
 };
-use crate::types::{node::Leaving, refusal::Refused};
+use crate::types::{node::Leaving, refusal::RecoveryRefusal};
 
 const BACK: &str = "former_validator_back";
 /// The timeline of a restore elsewhere.
@@ -70,7 +70,7 @@ fn beat(site: &mut Site<'_>, signed: Signed, epoch: u64) -> bool {
 }
 
 /// Asks for the frontier as a node in epoch 0.
-fn ask(site: &mut Site<'_>, signed: Signed) -> Result<FrontierResponse, Refusal> {
+fn ask(site: &mut Site<'_>, signed: Signed) -> Result<FrontierResponse, CallRefusal> {
     let request = FrontierRequest {
         epoch: Epoch(0),
         process: None,
@@ -112,7 +112,10 @@ fn strangers_and_replays_report_no_validator() {
     assert!(beat(&mut site, signed(4, FRESH), 0));
     assert!(!beat(&mut site, signed(4, FRESH), 0));
     assert!(!beat(&mut site, signed(9, FRESH), 0));
-    assert_eq!(ask(&mut site, signed(9, FRESH)), Err(Refusal::UnknownKey));
+    assert_eq!(
+        ask(&mut site, signed(9, FRESH)),
+        Err(CallRefusal::UnknownKey)
+    );
     ask(&mut site, signed(1, FRESH)).unwrap();
     assert_eq!(warning(&mut site, BACK), None);
 
@@ -130,7 +133,8 @@ fn one_key_cannot_use_up_the_requests_of_another() {
     let mut disk = disk();
     let mut site = after_a_replacement(&mut disk);
 
-    let is_limited = (0..1_000).any(|_| ask(&mut site, signed(4, FRESH)) == Err(Refusal::TooMany));
+    let is_limited =
+        (0..1_000).any(|_| ask(&mut site, signed(4, FRESH)) == Err(CallRefusal::TooMany));
     assert!(is_limited);
     ask(&mut site, signed(1, FRESH)).unwrap();
 }
@@ -187,7 +191,7 @@ fn a_restarted_registry_releases_nobody_before_it_has_read_its_archive() {
 }
 
 /// Checks which approvals by the keys 101 to 103 disown [`LATER`], and which force a recovery.
-fn approvals_name_their_purpose(settings: Settings) {
+fn approvals_name_their_purpose(settings: CoreSettings) {
     let mut disk = disk();
     let mut site = Site::start_with(&mut disk, settings, &[1, 2, 3, 4]);
     archive_moves_on(&mut site);
@@ -221,7 +225,9 @@ fn approvals_name_their_purpose(settings: Settings) {
         };
         match site.input(|core, at| core.backups().disown(at, &request)) {
             Ok(()) => assert!(disowns, "{decision:?}"),
-            Err(CallError::Refused(Refusal::Recovery(why @ Refused::NotApproved { .. }))) => {
+            Err(CallError::Refused(CallRefusal::Recovery(
+                why @ RecoveryRefusal::NotApproved { .. },
+            ))) => {
                 assert!(!disowns, "{decision:?}");
                 assert!(why.to_string().contains("--epoch 0 --disown 512"), "{why}");
             }
@@ -243,7 +249,7 @@ fn offline_keys_approve_one_timeline_and_no_recovery() {
     };
     let template = json!({ "config": chain_config(7), "axolotl": { "offlineKeys": offline } });
 
-    approvals_name_their_purpose(Settings {
+    approvals_name_their_purpose(CoreSettings {
         genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
     });

@@ -24,14 +24,14 @@ pub(crate) struct Site<'a> {
 impl<'a> Site<'a> {
     /// Starts one node for each entry, on that machine. The first ones form the genesis.
     pub(crate) fn start(disk: &'a mut Disk, rules: Rules, machines: &[u8]) -> Self {
-        let settings = Settings {
+        let settings = CoreSettings {
             rules,
             ..settings()
         };
         Self::start_with(disk, settings, machines)
     }
 
-    pub(crate) fn start_with(disk: &'a mut Disk, settings: Settings, machines: &[u8]) -> Self {
+    pub(crate) fn start_with(disk: &'a mut Disk, settings: CoreSettings, machines: &[u8]) -> Self {
         let life = Life::start_with(disk, 1, settings).unwrap();
         let mut site = Self {
             life,

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Returns the store and the instances of a running chain.
-fn formed() -> (Disk, Vec<Found>) {
+fn formed() -> (Disk, Vec<ListedInstance>) {
     let mut disk = Disk {
         stored: Stored::default(),
         left: usize::MAX,
@@ -19,20 +19,20 @@ fn formed() -> (Disk, Vec<Found>) {
 }
 
 /// Returns a second start that has listed these instances.
-fn successor<'a>(disk: &'a mut Disk, machine: &[Found]) -> Life<'a> {
+fn successor<'a>(disk: &'a mut Disk, machine: &[ListedInstance]) -> Life<'a> {
     let mut life = Life::start(disk, 2).unwrap();
     assert_eq!(list(&mut life, machine), []);
     life
 }
 
 /// Returns the instances that are to be stopped after a listing.
-fn list(life: &mut Life<'_>, machine: &[Found]) -> Vec<Instance> {
+fn list(life: &mut Life<'_>, machine: &[ListedInstance]) -> Vec<Instance> {
     let listed =
         life.input(|core, at| core.runtime().observe_instances(at, machine.to_vec(), true));
     listed.unwrap().unwrap()
 }
 
-fn begin(life: &mut Life<'_>, action: Action) -> Option<Command> {
+fn begin(life: &mut Life<'_>, action: Action) -> Option<RuntimeCommand> {
     life.input(|core, at| core.reconciler().start_action(at, action))
         .unwrap()
 }
@@ -41,8 +41,8 @@ fn node(number: u64) -> NodeId {
     NodeId::numbered(number)
 }
 
-fn instance(number: u64, generation: u64) -> Found {
-    Found {
+fn instance(number: u64, generation: u64) -> ListedInstance {
+    ListedInstance {
         instance: Instance {
             node: node(number),
             generation,
@@ -51,7 +51,7 @@ fn instance(number: u64, generation: u64) -> Found {
             public_rpc_url: None,
             machine: None,
         },
-        origin: Origin::Registry,
+        origin: InstanceOrigin::Registry,
         ended: None,
     }
 }
@@ -85,7 +85,7 @@ fn a_node_that_registers_while_it_is_removed_is_no_candidate() {
         let (mut disk, mut machine) = formed();
         let record = ManagedRecord {
             removing,
-            ..ManagedRecord::new(5, Origin::Registry)
+            ..ManagedRecord::new(5, InstanceOrigin::Registry)
         };
         disk.stored.managed.insert(node(5), record);
         machine.push(instance(5, 1));
@@ -114,7 +114,10 @@ fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
 fn a_late_stop_is_no_stop_by_hand() {
     let (mut disk, machine) = formed();
     let stop = begin(&mut successor(&mut disk, &machine), Action::Stop(node(1)));
-    assert_eq!(stop, Some(Command::Stop(machine[0].instance.clone())));
+    assert_eq!(
+        stop,
+        Some(RuntimeCommand::Stop(machine[0].instance.clone()))
+    );
     let mut life = Life::start(&mut disk, 3).unwrap();
     list(&mut life, &machine);
     // Its container crashes, and is restarted under the same token.
@@ -123,7 +126,7 @@ fn a_late_stop_is_no_stop_by_hand() {
     for (found, is_wanted) in machine.iter().zip([true, false]) {
         let Instance { node, token, .. } = found.instance.clone();
         let (label, exit) = (node.clone(), Exit::Clean);
-        let ended = Change::Ended { node, token, exit };
+        let ended = RuntimeChange::Ended { node, token, exit };
         life.input(|core, at| core.runtime().instance_changed(at, ended))
             .unwrap();
         let managed = &life.core.state().fleet.managed()[&label];
@@ -137,13 +140,13 @@ fn an_earlier_generation_is_stopped_and_never_put_on_record() {
     let (mut disk, mut machine) = formed();
     let stale = std::mem::replace(&mut machine[0], instance(1, 7));
     let mut life = successor(&mut disk, &machine);
-    let started = Change::Started(stale.clone());
+    let started = RuntimeChange::Started(stale.clone());
     life.input(|core, at| core.runtime().instance_changed(at, started))
         .unwrap();
     // Also while the instance on record is down.
     machine[0] = stale.clone();
     assert_eq!(list(&mut life, &machine), [stale.instance]);
-    let Some(Command::Spawn(spec)) = begin(&mut life, Action::Start(node(1))) else {
+    let Some(RuntimeCommand::Spawn(spec)) = begin(&mut life, Action::Start(node(1))) else {
         panic!("node1 is not restarted");
     };
     assert_eq!(spec.generation, 8);
@@ -158,7 +161,7 @@ fn a_removed_node_that_runs_again_is_removed_again_and_its_data_stays_as_decided
     machine.push(instance(5, 1));
     let mut life = successor(&mut disk, &machine);
     assert!(life.disk.stored.managed[&node(5)].removing.is_some());
-    let expected = Command::Remove {
+    let expected = RuntimeCommand::Remove {
         node: node(5),
         running: Some(instance(5, 1).instance),
     };

@@ -19,9 +19,9 @@ fn founders() -> Vec<Founder> {
     (1..=NODES).map(founder).collect()
 }
 
-pub(crate) fn owned_settings() -> Settings {
+pub(crate) fn owned_settings() -> CoreSettings {
     let template = json!({ "config": chain_config(7), "axolotl": { "owners": founders() } });
-    Settings {
+    CoreSettings {
         genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
     }
@@ -34,7 +34,7 @@ fn empty_disk() -> Disk {
     }
 }
 
-fn formed(disk: &mut Disk, settings: Settings) -> Life<'_> {
+fn formed(disk: &mut Disk, settings: CoreSettings) -> Life<'_> {
     let mut life = Life::start_with(disk, 1, settings).unwrap();
     life.reconcile(&mut Vec::new()).unwrap();
     for node in 1..=NODES {
@@ -54,7 +54,7 @@ pub(crate) fn node(number: u8) -> Member {
 fn refusal<T>(answer: Option<Result<T, CallError>>) -> Option<OwnerRefusal> {
     match answer.unwrap() {
         Ok(_) => None,
-        Err(CallError::Refused(Refusal::Owners { why })) => Some(why),
+        Err(CallError::Refused(CallRefusal::Owners { why })) => Some(why),
         Err(other) => panic!("{other:?}"),
     }
 }

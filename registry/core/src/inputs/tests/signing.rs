@@ -9,7 +9,7 @@ use super::*;
 use crate::{
     kernel::{
         handlers::streams::Sent,
-        settings::{AuthoritySigner, Settings},
+        settings::{AuthoritySigner, CoreSettings},
     },
     types::{call::Signed, plan::SeatChange, stored::Stored},
 };
@@ -35,8 +35,8 @@ fn names_a_record(sent: &[SignedDirective]) -> bool {
 }
 
 /// Returns the settings of a registry whose authority key lies outside.
-fn outside() -> Settings {
-    Settings {
+fn outside() -> CoreSettings {
+    CoreSettings {
         authority: AuthoritySigner::Outside(key(99).public()),
         ..settings()
     }

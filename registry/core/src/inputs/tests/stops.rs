@@ -10,7 +10,7 @@ fn signal(cluster: &mut Cluster<'_>, index: usize) {
     let Instance { node, token, .. } = cluster.machine[index].instance.clone();
     cluster.input(|core, at| {
         core.runtime()
-            .instance_changed(at, Change::Signalled { node, token })
+            .instance_changed(at, RuntimeChange::Signalled { node, token })
     });
 }
 
@@ -19,7 +19,7 @@ fn exit(cluster: &mut Cluster<'_>, index: usize) {
     let exit = Exit::Clean;
     cluster.input(|core, at| {
         core.runtime()
-            .instance_changed(at, Change::Ended { node, token, exit })
+            .instance_changed(at, RuntimeChange::Ended { node, token, exit })
     });
 }
 
@@ -80,7 +80,10 @@ fn the_last_validator_of_a_slow_start_is_waited_for() {
     }
     for index in 0..3 {
         let found = cluster.machine[index].clone();
-        cluster.input(|core, at| core.runtime().instance_changed(at, Change::Started(found)));
+        cluster.input(|core, at| {
+            core.runtime()
+                .instance_changed(at, RuntimeChange::Started(found))
+        });
     }
     for seconds in [5, 10, 15, 20] {
         cluster.without_the_last(None);

@@ -4,7 +4,7 @@ use axolotl_common::{
 };
 
 use super::*;
-use crate::types::ledger::Intent;
+use crate::types::recovery_state::RecoveryIntent;
 
 fn position(last_write: Revision) -> StorePosition {
     StorePosition {
@@ -130,8 +130,8 @@ fn an_open_recovery_needs_a_witness_or_a_take_over() {
         counter: 1,
         id: StartId([1; 16]),
     };
-    let idle = Ledger::default();
-    let open = idle.with(Intent {
+    let idle = BallotState::default();
+    let open = idle.with(RecoveryIntent {
         ballot: idle.next(start),
         epoch: Epoch(0),
         sealing: true,
@@ -143,8 +143,8 @@ fn an_open_recovery_needs_a_witness_or_a_take_over() {
     let (new, watching) = (after(&[(0, 5)]), after(&[(0, 5), (1, 6)]));
     assert_eq!(watching.suspend_recovery(&open), None);
     assert_eq!(new.suspend_recovery(&idle), None);
-    let suspended = Ledger {
-        provenance: Provenance::Restored,
+    let suspended = BallotState {
+        provenance: StoreProvenance::Restored,
         ..open.clone()
     };
     assert_eq!(new.suspend_recovery(&open), Some(Write::Ledger(suspended)));

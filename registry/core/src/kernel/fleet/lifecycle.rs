@@ -25,7 +25,9 @@ use crate::{
     Now,
     kernel::nodes::liveness::RuntimeFact,
     types::{
-        instance::{Crash, End, Ended, Found, Instance, ManagedRecord, Origin},
+        instance::{
+            Crash, EndCause, Instance, InstanceEnd, InstanceOrigin, ListedInstance, ManagedRecord,
+        },
         reason::Reason,
     },
 };
@@ -50,8 +52,8 @@ enum Phase {
     Stopping {
         since: Now,
     },
-    Exited(Ended),
-    Absent(Option<Ended>),
+    Exited(InstanceEnd),
+    Absent(Option<InstanceEnd>),
 }
 
 /// What moves an instance to its next phase.
@@ -66,7 +68,7 @@ pub(super) enum Transition {
     /// The runtime reports at this time that the instance was sent a signal to exit.
     Signalled(Now),
     /// The instance exited, or failed to start.
-    Exited(Ended),
+    Exited(InstanceEnd),
     /// A listing includes the instance, or does not.
     Listed(bool),
     /// The runtime reports at this time why the instance cannot run, or that it can.
@@ -115,7 +117,7 @@ impl Managed {
     }
 
     pub(super) fn apply(&mut self, transition: Transition) {
-        let is_given = self.record.origin == Origin::Given;
+        let is_given = self.record.origin == InstanceOrigin::Given;
         self.phase = match (self.phase.clone(), transition) {
             (phase @ (Phase::Blocked { .. } | Phase::Signalled { .. }), Transition::Seen(_)) => {
                 phase
@@ -129,7 +131,9 @@ impl Managed {
                 Phase::Blocked { since, fault }
             }
             (Phase::Blocked { .. }, Transition::Blocked(since, None)) => Phase::Running { since },
-            (Phase::Exited(ended), Transition::Retry(at)) => Phase::Exited(Ended { at, ..ended }),
+            (Phase::Exited(ended), Transition::Retry(at)) => {
+                Phase::Exited(InstanceEnd { at, ..ended })
+            }
             (Phase::Running { since } | Phase::Stopping { since }, Transition::Seen(_))
             | (_, Transition::Spawned(since) | Transition::Seen(since)) => Phase::Running { since },
             (
@@ -186,7 +190,7 @@ impl Managed {
             (Phase::Pending, None) => RuntimeFact::Down(Reason::NotStartedYet),
             (Phase::Absent(None), None) => RuntimeFact::Down(Reason::NoContainer),
             (Phase::Exited(ended) | Phase::Absent(Some(ended)), None) => match &ended.how {
-                End::ByRegistry => RuntimeFact::Stopped(Reason::StoppedByRegistry),
+                EndCause::ByRegistry => RuntimeFact::Stopped(Reason::StoppedByRegistry),
                 how => RuntimeFact::Down(Reason::of_end(how, self.backoff.crashes())),
             },
         }
@@ -239,7 +243,7 @@ impl Managed {
     }
 
     /// Returns how the instance exited, unless it runs.
-    pub fn ended(&self) -> Option<&Ended> {
+    pub fn ended(&self) -> Option<&InstanceEnd> {
         match &self.phase {
             Phase::Exited(ended) | Phase::Absent(Some(ended)) => Some(ended),
             _ => None,
@@ -268,10 +272,10 @@ impl Managed {
     }
 
     /// Returns the instance on record as running, if the node should run on a machine that may not answer now.
-    pub fn on_record(&self) -> Option<Found> {
+    pub fn on_record(&self) -> Option<ListedInstance> {
         let instance = self.record.instance.clone()?;
         let is_on_machine = instance.machine.is_some() && self.is_wanted();
-        is_on_machine.then_some(Found {
+        is_on_machine.then_some(ListedInstance {
             instance,
             origin: self.record.origin,
             ended: None,

@@ -13,12 +13,12 @@ use crate::{
     kernel::{
         nodes::liveness::Verdicts,
         observe::{access, refusals},
-        state::State,
+        state::KernelState,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
         node::{Leaving, NodeRecord},
-        occurrence::Occurrence,
         rights::Standing,
     },
 };
@@ -36,7 +36,7 @@ pub(crate) struct Announced {
 
 /// Compares the state of each node with what was announced last.
 pub(crate) struct Announcer<'a> {
-    pub(crate) state: &'a mut State,
+    pub(crate) state: &'a mut KernelState,
     pub(crate) last: &'a mut Announced,
     pub(crate) out: &'a mut Output,
 }
@@ -62,12 +62,12 @@ impl Announcer<'_> {
             }
             let node = label.clone();
             match (verdict.state, verdict.reason.clone()) {
-                (NodeState::Healthy, _) => self.out.event(&Occurrence::Healthy { node }),
+                (NodeState::Healthy, _) => self.out.event(&ClusterEvent::Healthy { node }),
                 (NodeState::Failed, Some(why)) if before.is_some() => {
-                    self.out.event(&Occurrence::Failed { node, why });
+                    self.out.event(&ClusterEvent::Failed { node, why });
                 }
                 (NodeState::Unreachable, Some(why)) if before.is_some() => {
-                    self.out.event(&Occurrence::Unreachable { node, why });
+                    self.out.event(&ClusterEvent::Unreachable { node, why });
                 }
                 (state, Some(why)) => {
                     tracing::info!(%node, ?state, reason = why.code(), minor = true, "{node}: {why}");
@@ -103,11 +103,11 @@ impl Announcer<'_> {
         for change in misconduct::review_votes(self.state, now, verdicts) {
             let node = change.label;
             self.out.event(&match &change.silence {
-                Some(silence) => Occurrence::NotVoting {
+                Some(silence) => ClusterEvent::NotVoting {
                     node,
                     symptom: silence.symptom(now),
                 },
-                None => Occurrence::VotesAgain { node },
+                None => ClusterEvent::VotesAgain { node },
             });
         }
     }
@@ -138,7 +138,8 @@ impl Announcer<'_> {
             };
             if record != before {
                 self.state.nodes.put(record, self.out);
-                self.out.event(&Occurrence::Revoked { node: before.label });
+                self.out
+                    .event(&ClusterEvent::Revoked { node: before.label });
                 self.out.push(Effect::NotifyStreams);
             }
         }
@@ -147,11 +148,12 @@ impl Announcer<'_> {
     fn refusal(&mut self) {
         let fault = refusals::shown(self.state);
         if std::mem::replace(&mut self.last.cannot_heal, fault.is_some()) != fault.is_some() {
-            self.out.event(
-                &fault.map_or(Occurrence::CanHeal, |fault| Occurrence::CannotHeal {
-                    fault: fault.clone(),
-                }),
-            );
+            self.out
+                .event(
+                    &fault.map_or(ClusterEvent::CanHeal, |fault| ClusterEvent::CannotHeal {
+                        fault: fault.clone(),
+                    }),
+                );
         }
     }
 
@@ -162,14 +164,14 @@ impl Announcer<'_> {
         }
         self.state.conduct.set_leader(leader.clone());
         if let Some(node) = leader {
-            self.out.event(&Occurrence::Leads { node });
+            self.out.event(&ClusterEvent::Leads { node });
         }
     }
 }
 
 /// Returns the leader: the validator that built the highest block that a living node reports; before the
 /// first block, the first validator of the genesis.
-pub(crate) fn find_leader(state: &State, now: Now) -> Option<NodeId> {
+pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
     let chain = state.membership.chain()?;
     let in_time = |at: &Now| now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
     let newest = state

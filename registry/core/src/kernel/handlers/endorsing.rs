@@ -7,24 +7,24 @@ use axolotl_common::{
 };
 
 use crate::{
-    kernel::{membership::chain::Chain, state::State},
+    kernel::{membership::chain::TrackedChain, state::KernelState},
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
         endorsements::{EXTRA_ENDORSEMENTS, Endorsements},
-        occurrence::Occurrence,
         owner_refusal::OwnerRefusal,
-        refusal::Refusal,
+        refusal::CallRefusal,
         stored::Write,
     },
 };
 
 /// Stores an owner's decision. Repeating one changes nothing.
 pub(crate) fn submit(
-    state: &mut State,
+    state: &mut KernelState,
     request: EndorsementRequest,
     out: &mut Output,
-) -> Result<Notice, Refusal> {
-    let chain = state.membership.chain().ok_or(Refusal::StillForming)?;
+) -> Result<Notice, CallRefusal> {
+    let chain = state.membership.chain().ok_or(CallRefusal::StillForming)?;
     let mut next = state.endorsements.clone();
     let decided = match request {
         EndorsementRequest::Endorse(endorsement) => endorse(state, chain, &mut next, endorsement)?,
@@ -44,7 +44,7 @@ pub(crate) fn submit(
 
 /// Returns the owner with this key, in force or proposed.
 fn signer<'a>(
-    chain: &'a Chain,
+    chain: &'a TrackedChain,
     key: &PublicKey,
 ) -> Result<(&'a Ownership, &'a Owner), OwnerRefusal> {
     chain.ownerships().next().ok_or(OwnerRefusal::NoOwners)?;
@@ -54,11 +54,11 @@ fn signer<'a>(
 }
 
 fn endorse(
-    state: &State,
-    chain: &Chain,
+    state: &KernelState,
+    chain: &TrackedChain,
     next: &mut Endorsements,
     endorsement: Endorsement,
-) -> Result<Occurrence, OwnerRefusal> {
+) -> Result<ClusterEvent, OwnerRefusal> {
     let (ownership, owner) = signer(chain, &endorsement.owner)?;
     if !endorsement.verify(&chain.document.chain()) {
         return Err(OwnerRefusal::Signature);
@@ -90,14 +90,14 @@ fn endorse(
     }
     next.endorsed.insert(key, endorsement);
     let owner = owner.name.clone();
-    Ok(Occurrence::Endorsed { owner, key })
+    Ok(ClusterEvent::Endorsed { owner, key })
 }
 
 fn revoke(
-    chain: &Chain,
+    chain: &TrackedChain,
     next: &mut Endorsements,
     revocation: Revocation,
-) -> Result<Occurrence, OwnerRefusal> {
+) -> Result<ClusterEvent, OwnerRefusal> {
     let (_, owner) = signer(chain, &revocation.owner)?;
     if !revocation.verify(&chain.document.chain()) {
         return Err(OwnerRefusal::Signature);
@@ -111,11 +111,11 @@ fn revoke(
         next.endorsed
             .retain(|node, endorsement| (*node, endorsement.owner) != (key, owner.key));
     }
-    Ok(Occurrence::EndorsementRevoked { owner: name, key })
+    Ok(ClusterEvent::EndorsementRevoked { owner: name, key })
 }
 
 /// Drops what former owner keys have signed, and the revocations that are in force.
-fn forget_obsolete(chain: &Chain, next: &mut Endorsements) {
+fn forget_obsolete(chain: &TrackedChain, next: &mut Endorsements) {
     next.endorsed
         .retain(|_, endorsement| signer(chain, &endorsement.owner).is_ok());
     next.revoked.retain(|revoked| {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::{
-    kernel::{progress::HeadReports, state::State},
+    kernel::{progress::HeadReports, state::KernelState},
     types::effect::Output,
 };
 
 /// Notes whether blocks have stopped or resumed.
-pub(crate) fn review(state: &mut State, out: &mut Output) {
+pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
     let Some(chain) = state.membership.chain() else {
         return;
     };

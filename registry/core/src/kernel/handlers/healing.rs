@@ -21,17 +21,17 @@ use crate::{
         membership::Source,
         observe::{fences, snapshot},
         planner::observed::Seat,
-        recovery::{Change, Recovery, Seen, Step},
-        settings::Settings,
-        state::State,
+        recovery::{ClusterView, Recovery, RecoveryStep, RecoveryWrite},
+        settings::CoreSettings,
+        state::KernelState,
     },
     types::{
         call::{CallError, Signed},
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
         milestone::Milestone,
-        occurrence::Occurrence,
         plan::{Recovering, SeatChange},
-        refusal::{FieldFault, Refusal, Refused},
+        refusal::{CallRefusal, RecoveryRefusal, RequestFieldFault},
         stored::{StartRecord, Write},
     },
 };
@@ -50,13 +50,13 @@ pub(crate) struct Progress {
 
 /// Recovers from a lost quorum, and handles what nodes and operators report about it.
 pub(crate) struct Healing<'a> {
-    pub(crate) state: &'a mut State,
+    pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a mut Recovery,
     /// Progress that was logged last.
     pub(crate) logged: &'a mut Option<Progress>,
     /// Whether the runtime answers; if not, what it last reported proves nothing.
     pub(crate) runtime_answers: bool,
-    pub(crate) settings: &'a Settings,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
 }
 
@@ -70,7 +70,10 @@ impl Healing<'_> {
     }
 
     /// Passes the recovery its view of the cluster. Returns `None` before the genesis.
-    fn with_seen<R>(&mut self, look: impl FnOnce(&mut Recovery, &Seen<'_>) -> R) -> Option<R> {
+    fn with_seen<R>(
+        &mut self,
+        look: impl FnOnce(&mut Recovery, &ClusterView<'_>) -> R,
+    ) -> Option<R> {
         let now = self.out.at.now;
         let fence = fences::outdated(self.state, now);
         let fence = fence.or_else(|| self.state.lapsed(now));
@@ -84,12 +87,12 @@ impl Healing<'_> {
         let now = self.out.at.now;
         for _ in 0..STEPS_PER_TURN {
             match self.with_seen(|recovery, seen| recovery.step(seen, now)) {
-                Some(Step::Write { change, milestone }) => self.perform(change, milestone),
-                Some(Step::Send(orders)) => {
+                Some(RecoveryStep::Write { change, milestone }) => self.perform(change, milestone),
+                Some(RecoveryStep::Send(orders)) => {
                     self.give(orders);
                     break;
                 }
-                Some(Step::Rest) | None => break,
+                Some(RecoveryStep::Rest) | None => break,
             }
         }
         let locked = match self.recovery.is_open() {
@@ -144,19 +147,21 @@ impl Healing<'_> {
     }
 
     /// Makes a change durable, applies it, and reports it.
-    fn perform(&mut self, change: Change, milestone: Milestone) {
+    fn perform(&mut self, change: RecoveryWrite, milestone: Milestone) {
         let membership = &mut self.state.membership;
         let Some(chain) = membership.chain() else {
             return;
         };
         match &change {
-            Change::Ledger(ledger) => self.out.persist(Write::Ledger(ledger.clone())),
-            Change::Statement(signed) => self.out.persist(Write::Statement(signed.clone())),
-            Change::Adopt(signed) => membership.add((**signed).clone(), Source::Reported, self.out),
-            Change::Carried(signed) => {
+            RecoveryWrite::Ledger(ledger) => self.out.persist(Write::Ledger(ledger.clone())),
+            RecoveryWrite::Statement(signed) => self.out.persist(Write::Statement(signed.clone())),
+            RecoveryWrite::Adopt(signed) => {
+                membership.add((**signed).clone(), Source::Reported, self.out)
+            }
+            RecoveryWrite::Carried(signed) => {
                 membership.add((**signed).clone(), Source::AdoptedBlock, self.out);
             }
-            Change::Record {
+            RecoveryWrite::Record {
                 ballot,
                 draft,
                 acknowledgements,
@@ -170,14 +175,14 @@ impl Healing<'_> {
                 };
                 membership.add(signed, Source::Recovery(*ballot), self.out);
             }
-            Change::Propose { members } => {
+            RecoveryWrite::Propose { members } => {
                 let why = SeatChange::Renumbered;
                 self.records().propose(members.clone(), why);
             }
         }
         self.recovery.apply(&change);
         self.out.push(Effect::NotifyStreams);
-        self.out.event(&Occurrence::Recovery(milestone));
+        self.out.event(&ClusterEvent::Recovery(milestone));
     }
 
     fn give(&mut self, orders: Vec<(PublicKey, Directive)>) {
@@ -228,8 +233,8 @@ impl Healing<'_> {
                 }
                 Ok(granted)
             })
-            .unwrap_or(Err(Refused::NoChain))
-            .map_err(Refusal::Recovery)?;
+            .unwrap_or(Err(RecoveryRefusal::NoChain))
+            .map_err(CallRefusal::Recovery)?;
         if granted.starts.is_empty() {
             self.out.persist(Write::Ledger(granted.ledger.clone()));
         } else {
@@ -249,9 +254,9 @@ impl Healing<'_> {
             starts.sort_unstable();
             self.recovery.take_over_as(starts);
         }
-        self.recovery.apply(&Change::Ledger(granted.ledger));
+        self.recovery.apply(&RecoveryWrite::Ledger(granted.ledger));
         self.out.push(Effect::NotifyStreams);
-        let granted = Occurrence::Recovery(granted.milestone);
+        let granted = ClusterEvent::Recovery(granted.milestone);
         self.out.event(&granted);
         self.out.push(Effect::Recover);
         Ok((&granted).into())
@@ -264,29 +269,29 @@ impl Healing<'_> {
         report: &ConsensusFailure,
     ) -> Result<Notice, CallError> {
         let now = self.out.at.now;
-        let invalid = |field, fault| Refusal::Invalid { field, fault };
+        let invalid = |field, fault| CallRefusal::Invalid { field, fault };
         if let Some(signed) = signed {
             self.state.nodes.count(now, &signed.key, signed.counter)?;
             let label = report.node_id.as_ref();
-            let label = label.ok_or_else(|| invalid("node_id", FieldFault::Missing))?;
+            let label = label.ok_or_else(|| invalid("node_id", RequestFieldFault::Missing))?;
             let node = self.state.nodes.speaks_for(&signed.key, label)?;
             if !self.state.is_trusted(&node.record) {
                 return Ok((&ReportAnswer::Ignored).into());
             }
         }
         if report.reason.len() > MAX_TEXT_LEN {
-            return Err(invalid("reason", FieldFault::TooLong { max: MAX_TEXT_LEN }).into());
+            return Err(invalid("reason", RequestFieldFault::TooLong { max: MAX_TEXT_LEN }).into());
         }
         if report.peers.len() > MAX_REPORTED_PEERS {
             return Err(invalid(
                 "peers",
-                FieldFault::TooMany {
+                RequestFieldFault::TooMany {
                     max: MAX_REPORTED_PEERS,
                 },
             )
             .into());
         }
-        self.out.event(&Occurrence::NoBlocks {
+        self.out.event(&ClusterEvent::NoBlocks {
             node: report.node_id.clone(),
             height: report.height,
             epoch: report.epoch,

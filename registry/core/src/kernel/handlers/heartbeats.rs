@@ -12,11 +12,11 @@ use crate::{
         },
         observe::access,
         planner::observed::CAUGHT_UP_BLOCKS,
-        state::State,
+        state::KernelState,
     },
     types::{
         effect::Moment,
-        refusal::{FieldFault, Refusal},
+        refusal::{CallRefusal, RequestFieldFault},
     },
 };
 
@@ -25,22 +25,22 @@ use crate::{
 /// # Errors
 /// When the heartbeat is of another node or another incarnation, or is not the newest.
 pub(crate) fn heartbeat(
-    state: &mut State,
+    state: &mut KernelState,
     now: Now,
     wall_ms: u64,
     key: &PublicKey,
     mut beat: Heartbeat,
-) -> Result<(), Refusal> {
+) -> Result<(), CallRefusal> {
     let node = state.nodes.speaks_for(key, &beat.node_id)?;
     access::check_access(state, &node.record)?;
-    let invalid = |field, fault| Err(Refusal::Invalid { field, fault });
+    let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
     for (field, length, max) in [
         ("reachable", beat.reachable.len(), MAX_REPORTED_PEERS),
         ("votes", beat.votes.len(), MAX_MEMBERS),
         ("proposal_faults", beat.proposal_faults.len(), MAX_MEMBERS),
     ] {
         if length > max {
-            return invalid(field, FieldFault::TooMany { max });
+            return invalid(field, RequestFieldFault::TooMany { max });
         }
     }
     notices::check("unfit", beat.unfit.as_ref())?;
@@ -52,14 +52,14 @@ pub(crate) fn heartbeat(
     )?;
     let known = node.record.incarnation;
     if beat.incarnation != known {
-        return Err(Refusal::Incarnation {
+        return Err(CallRefusal::Incarnation {
             got: beat.incarnation,
             known,
         });
     }
     let last = node.live.beat.as_ref().map(|(_, beat)| beat.seq);
     if let Some(last) = last.filter(|last| beat.seq <= *last) {
-        return Err(Refusal::Replay {
+        return Err(CallRefusal::Replay {
             what: "seq",
             got: beat.seq,
             last,
@@ -88,7 +88,7 @@ pub(crate) fn heartbeat(
 }
 
 /// Returns what the forecast needs to know of the settings, and of the trusted nodes on the disk of a heartbeat's sender.
-fn disk_context(state: &State, sender: &Node, beat: &Heartbeat, now: Now) -> DiskContext {
+fn disk_context(state: &KernelState, sender: &Node, beat: &Heartbeat, now: Now) -> DiskContext {
     let is_on_disk = |node: &&Node| {
         node.live.beat.as_ref().is_some_and(|(at, other)| {
             let both = other.resources.zip(beat.resources);
@@ -113,7 +113,7 @@ fn disk_context(state: &State, sender: &Node, beat: &Heartbeat, now: Now) -> Dis
 }
 
 /// Whether a validator that was given up as silent is the first to report again.
-fn ends_silence(state: &State, key: &PublicKey, now: Now) -> bool {
+fn ends_silence(state: &KernelState, key: &PublicKey, now: Now) -> bool {
     let heard = |key| state.nodes.by_key(key)?.live.heard;
     let is_overdue = |at: Now| now.saturating_sub(at) >= state.rules.timings.unhealthy_after;
     let mut members = state

@@ -10,12 +10,15 @@ use crate::{
     kernel::{
         fleet::{backoff::Urgency, lifecycle::Managed},
         observe::{archives, fences, refusals, snapshot},
-        state::State,
+        state::KernelState,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
-        instance::{Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec},
-        occurrence::Occurrence,
+        instance::{
+            Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
+            RuntimeCommand, SpawnSpec,
+        },
         plan::Need,
         reason::{Removal, Stop},
     },
@@ -23,7 +26,7 @@ use crate::{
 
 /// Starts and stops instances, and records how they end.
 pub(crate) struct Instances<'a> {
-    pub(crate) state: &'a mut State,
+    pub(crate) state: &'a mut KernelState,
     pub(crate) out: &'a mut Output,
 }
 
@@ -37,7 +40,7 @@ impl Instances<'_> {
         }
         let records = (1..=state.rules.genesis_nodes as u64).map(|number| ManagedRecord {
             leader: number == 1,
-            ..ManagedRecord::new(number, Origin::Registry)
+            ..ManagedRecord::new(number, InstanceOrigin::Registry)
         });
         self.state.fleet.put(records.collect(), self.out);
     }
@@ -47,22 +50,22 @@ impl Instances<'_> {
     }
 
     /// Applies a change. An instance that is new here counts as running `since` this time.
-    pub(crate) fn changed(&mut self, change: Change, since: Now) {
+    pub(crate) fn changed(&mut self, change: RuntimeChange, since: Now) {
         let fleet = &self.state.fleet;
         match change {
-            Change::Started(found) => {
+            RuntimeChange::Started(found) => {
                 // The report may be late: it does not cancel a stop.
                 let current = fleet.current(&found.instance.node, &found.instance.token);
                 if !current.is_some_and(Managed::is_stopping) && !fleet.is_stale(&found) {
                     self.runs(found, since);
                 }
             }
-            Change::Signalled { node, token } => {
+            RuntimeChange::Signalled { node, token } => {
                 if fleet.current(&node, &token).is_some() {
                     self.state.fleet.signalled(&node, self.out.at.now);
                 }
             }
-            Change::Ended { node, token, exit } => {
+            RuntimeChange::Ended { node, token, exit } => {
                 // A listing may have found this exit already.
                 if fleet
                     .current(&node, &token)
@@ -71,18 +74,22 @@ impl Instances<'_> {
                     self.ended(&node, exit);
                 }
             }
-            Change::Removed { node, token } => self.vanished(&node, &token),
-            Change::Blocked { node, token, fault } => {
+            RuntimeChange::Removed { node, token } => self.vanished(&node, &token),
+            RuntimeChange::Blocked { node, token, fault } => {
                 if fleet.current(&node, &token).is_some() {
                     self.state.fleet.blocked(&node, fault, self.out.at.now);
                 }
             }
-            Change::Look => {}
+            RuntimeChange::Look => {}
         }
     }
 
     /// Prepares the start of a node; returns `None` when the node should no longer run.
-    pub(crate) fn start(&mut self, label: &NodeId, release: Option<String>) -> Option<Command> {
+    pub(crate) fn start(
+        &mut self,
+        label: &NodeId,
+        release: Option<String>,
+    ) -> Option<RuntimeCommand> {
         let managed = self.state.fleet.managed().get(label)?;
         let is_unwanted =
             self.state.fleet.is_shut_down() || fences::other_chain(self.state).is_some();
@@ -113,14 +120,14 @@ impl Instances<'_> {
             home,
             reserved: self
                 .state
-                .claims
+                .feature_requests
                 .cordon
                 .as_ref()
                 .map(|one| one.zone.clone()),
             release: record.release.clone(),
         };
         self.put(record);
-        Some(Command::Spawn(spec))
+        Some(RuntimeCommand::Spawn(spec))
     }
 
     /// Adds a node with the next number.
@@ -153,15 +160,15 @@ impl Instances<'_> {
         let record = ManagedRecord {
             archive,
             observer: matches!(why, Need::Observers { .. }),
-            ..ManagedRecord::new(number, Origin::Registry)
+            ..ManagedRecord::new(number, InstanceOrigin::Registry)
         };
         let node = record.label.clone();
         self.put(record);
-        self.out.event(&Occurrence::NodeAdded { node, why });
+        self.out.event(&ClusterEvent::NodeAdded { node, why });
     }
 
     /// Removes a node; its data stays.
-    pub(crate) fn remove(&mut self, label: &NodeId, why: Removal) -> Option<Command> {
+    pub(crate) fn remove(&mut self, label: &NodeId, why: Removal) -> Option<RuntimeCommand> {
         let record = self.state.fleet.managed().get(label)?.record.clone();
         let running = self.state.fleet.stop(label);
         if record.removing.is_none() {
@@ -171,13 +178,13 @@ impl Instances<'_> {
                 self.state.fleet.note_join(false, self.out.at.now);
             }
             let node = label.clone();
-            self.out.event(&Occurrence::RemovalDecided { node, why });
+            self.out.event(&ClusterEvent::RemovalDecided { node, why });
             self.put(ManagedRecord {
                 removing: Some(why),
                 ..record
             });
         }
-        Some(Command::Remove {
+        Some(RuntimeCommand::Remove {
             node: label.clone(),
             running,
         })
@@ -195,12 +202,12 @@ impl Instances<'_> {
         }
         self.out.push(Effect::NotifyStreams);
         let node = label.clone();
-        self.out.event(&Occurrence::Removed { node });
+        self.out.event(&ClusterEvent::Removed { node });
     }
 
     /// Stops a node for good that left the validators by the operator's decision: through the runtime, or by
     /// a directive to the node.
-    pub(crate) fn dismiss(&mut self, label: &NodeId) -> Option<Command> {
+    pub(crate) fn dismiss(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
         let node = self.state.nodes.all().get(label)?;
         let Some(managed) = self.state.fleet.managed_of(&node.record) else {
             // Repeated at each plan until the node is gone: a directive may be lost with its stream.
@@ -214,13 +221,13 @@ impl Instances<'_> {
         let record = managed.record.clone();
         let name = record.label.clone();
         let node = name.clone();
-        self.out.event(&Occurrence::TakenOut { node });
+        self.out.event(&ClusterEvent::TakenOut { node });
         self.put(ManagedRecord {
             stopped: Some(Stop::Drained),
             ..record.clone()
         });
         self.state.fleet.stop(&name);
-        record.instance.map(Command::Stop)
+        record.instance.map(RuntimeCommand::Stop)
     }
 
     /// Records that an instance was removed.
@@ -276,16 +283,16 @@ impl Instances<'_> {
         self.put(ManagedRecord {
             label,
             instance: Some(instance.clone()),
-            ..ManagedRecord::new(number, Origin::Given)
+            ..ManagedRecord::new(number, InstanceOrigin::Given)
         });
     }
 
     /// Records an instance that runs `since` this time, started by this registry or by others.
-    pub(crate) fn runs(&mut self, found: Found, since: Now) {
+    pub(crate) fn runs(&mut self, found: ListedInstance, since: Now) {
         let instance = found.instance;
         let label = instance.node.clone();
         if !self.state.fleet.managed().contains_key(&label) {
-            if found.origin == Origin::Registry {
+            if found.origin == InstanceOrigin::Registry {
                 return;
             }
             self.meet(&instance);

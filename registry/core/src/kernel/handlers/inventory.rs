@@ -8,11 +8,11 @@ use axolotl_common::NodeId;
 use super::{instances::Instances, revival};
 use crate::{
     MAX_NODE_NUMBER, Now,
-    kernel::{fleet::lifecycle::Managed, observe::fences, state::State},
+    kernel::{fleet::lifecycle::Managed, observe::fences, state::KernelState},
     mutant,
     types::{
         effect::Output,
-        instance::{Crash, Exit, Found, Instance, ManagedRecord, Origin},
+        instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord},
         reason::Removal,
     },
 };
@@ -36,8 +36,8 @@ pub(crate) struct Sightings {
 
 impl Sightings {
     /// Returns the state before the first listing.
-    pub(crate) fn new(state: &State) -> Self {
-        let (managed, kept) = (state.fleet.managed(), &state.claims.removed);
+    pub(crate) fn new(state: &KernelState) -> Self {
+        let (managed, kept) = (state.fleet.managed(), &state.feature_requests.removed);
         Self {
             looked: false,
             given: state.max_number(),
@@ -57,7 +57,7 @@ impl Sightings {
 
 /// Handles listings of the runtime.
 pub(crate) struct Inventory<'a> {
-    pub(crate) state: &'a mut State,
+    pub(crate) state: &'a mut KernelState,
     pub(crate) sightings: &'a mut Sightings,
     pub(crate) out: &'a mut Output,
 }
@@ -74,12 +74,12 @@ impl Inventory<'_> {
     ///
     /// An end that was `missed` counts as it is found. Otherwise the runtime will report the change together
     /// with its true cause; the end counts only when the next listing finds it too.
-    pub(crate) fn observe(&mut self, found: Vec<Found>, missed: bool) -> Vec<Instance> {
+    pub(crate) fn observe(&mut self, found: Vec<ListedInstance>, missed: bool) -> Vec<Instance> {
         let is_first = !std::mem::replace(&mut self.sightings.looked, true);
         let now = self.out.at.now;
         self.take_charge(&found, is_first);
         let there: BTreeSet<NodeId> = found.iter().map(|f| f.instance.node.clone()).collect();
-        let (mut running, ended): (Vec<Found>, Vec<Found>) =
+        let (mut running, ended): (Vec<ListedInstance>, Vec<ListedInstance>) =
             found.into_iter().partition(|found| found.ended.is_none());
         running.iter().for_each(|found| self.remove_again(found));
         // Of two instances of a node, the one on record goes on: the other may come back with a machine that was cut off.
@@ -93,7 +93,9 @@ impl Inventory<'_> {
         for found in running {
             let label = found.instance.node.clone();
             let is_known = self.state.fleet.managed().contains_key(&label);
-            let number = label.number().filter(|_| found.origin == Origin::Registry);
+            let number = label
+                .number()
+                .filter(|_| found.origin == InstanceOrigin::Registry);
             let of_newer = number.filter(|number| !is_known && *number > self.sightings.given);
             // An instance of the registry that is not on record: removed already, or of a start that was
             // given up.
@@ -101,7 +103,7 @@ impl Inventory<'_> {
                 self.of_newer_store(found, number);
             } else if self.state.fleet.is_stale(&found)
                 || !runs.insert(label)
-                || (!is_known && found.origin == Origin::Registry)
+                || (!is_known && found.origin == InstanceOrigin::Registry)
             {
                 doubles.push(found.instance);
             } else {
@@ -116,7 +118,7 @@ impl Inventory<'_> {
             let label = found.instance.node.clone();
             match (self.state.fleet.managed().get(&label), found.ended) {
                 (Some(_), Some(exit)) => ends.push((label, exit)),
-                (None, _) if found.origin == Origin::Given => {
+                (None, _) if found.origin == InstanceOrigin::Given => {
                     self.instances().meet(&found.instance);
                 }
                 // Data of a removed node, which an older copy of the store knows nothing of.
@@ -162,9 +164,9 @@ impl Inventory<'_> {
 
     /// Repeats the removal of a node that runs although this store removed it. A predecessor's late start may have given it a new
     /// volume and a new key, which a mere stop would leave behind.
-    fn remove_again(&mut self, found: &Found) {
+    fn remove_again(&mut self, found: &ListedInstance) {
         let label = &found.instance.node;
-        let is_stray = found.origin == Origin::Registry
+        let is_stray = found.origin == InstanceOrigin::Registry
             && !self.state.fleet.managed().contains_key(label)
             && !self.state.provenance.is_unconfirmed()
             && !mutant!(StrayDataLeft);
@@ -175,21 +177,21 @@ impl Inventory<'_> {
             let record = ManagedRecord {
                 removing: Some(Removal::Surplus),
                 generation: found.instance.generation,
-                ..ManagedRecord::new(number, Origin::Registry)
+                ..ManagedRecord::new(number, InstanceOrigin::Registry)
             };
             self.state.fleet.put(vec![record], self.out);
         }
     }
 
     /// Puts nodes on record whose data is here and that the chain may need, although this store does not manage them.
-    fn take_charge(&mut self, found: &[Found], is_first: bool) {
+    fn take_charge(&mut self, found: &[ListedInstance], is_first: bool) {
         let state = &mut *self.state;
         if state.membership.chain().is_none() {
             return;
         }
         for label in &self.sightings.data {
-            let is_known =
-                state.fleet.managed().contains_key(label) || state.claims.removed.contains(label);
+            let is_known = state.fleet.managed().contains_key(label)
+                || state.feature_requests.removed.contains(label);
             let Some(number) = label
                 .number()
                 .filter(|number| !is_known && *number <= MAX_NODE_NUMBER)
@@ -209,7 +211,7 @@ impl Inventory<'_> {
                 let record = ManagedRecord {
                     instance: found.map(|found| found.instance.clone()),
                     generation: found.map_or(1, |found| found.instance.generation),
-                    ..ManagedRecord::new(number, Origin::Registry)
+                    ..ManagedRecord::new(number, InstanceOrigin::Registry)
                 };
                 state.fleet.put(vec![record], self.out);
             }
@@ -219,7 +221,7 @@ impl Inventory<'_> {
     /// Handles an instance whose number this store never assigned: a newer store created it, of which this
     /// one is an older copy. The number is not assigned again. A validator is put on record, others are left
     /// alone.
-    fn of_newer_store(&mut self, found: Found, number: u64) {
+    fn of_newer_store(&mut self, found: ListedInstance, number: u64) {
         let now = self.out.at.now;
         let instance = &found.instance;
         self.state.fleet.reserve(number, self.out);
@@ -229,7 +231,7 @@ impl Inventory<'_> {
             let record = ManagedRecord {
                 instance: Some(instance.clone()),
                 generation: instance.generation,
-                ..ManagedRecord::new(number, Origin::Registry)
+                ..ManagedRecord::new(number, InstanceOrigin::Registry)
             };
             self.state.fleet.put(vec![record], self.out);
             self.instances().runs(found, now);

@@ -14,7 +14,7 @@ use crate::{
             votes::{Reporter, Silence, judge},
         },
         nodes::liveness::Verdicts,
-        state::State,
+        state::KernelState,
     },
     mutant,
     types::{
@@ -29,7 +29,7 @@ const MAX_EQUIVOCATIONS: usize = MAX_NODES_KNOWN;
 
 /// Handles the evidence in a node's heartbeat.
 pub(crate) fn accuse(
-    state: &mut State,
+    state: &mut KernelState,
     reporter: &NodeId,
     evidence: Vec<Evidence>,
     out: &mut Output,
@@ -70,7 +70,11 @@ pub(crate) struct SilenceChange {
 
 /// Judges again whose votes do not arrive, and returns what changed. A member that is not heard any more,
 /// or that is no member any more, is left out: other events report that.
-pub(crate) fn review_votes(state: &mut State, now: Now, verdicts: &Verdicts) -> Vec<SilenceChange> {
+pub(crate) fn review_votes(
+    state: &mut KernelState,
+    now: Now,
+    verdicts: &Verdicts,
+) -> Vec<SilenceChange> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -132,7 +136,7 @@ pub(crate) fn review_votes(state: &mut State, now: Now, verdicts: &Verdicts) -> 
 }
 
 /// Records that a validator is replaced although it is alive, before the change is signed.
-pub(crate) fn note_swap(state: &mut State, change: &SeatChange, out: &mut Output) {
+pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut Output) {
     let SeatChange::Replaced { node, by } = change else {
         return;
     };

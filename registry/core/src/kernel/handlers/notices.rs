@@ -4,7 +4,7 @@ use axolotl_common::registry_api::Notice;
 
 use crate::{
     MAX_TEXT_LEN,
-    types::refusal::{FieldFault, Refusal},
+    types::refusal::{CallRefusal, RequestFieldFault},
 };
 
 /// Deepest nesting of a reason's data; nodes use one or two levels. Events and `/status` wrap it in more, and JSON deeper than
@@ -12,11 +12,13 @@ use crate::{
 const MAX_DEPTH: usize = 8;
 
 /// Checks the reason in a field of a node's call.
-pub(crate) fn check(field: &'static str, notice: Option<&Notice>) -> Result<(), Refusal> {
+pub(crate) fn check(field: &'static str, notice: Option<&Notice>) -> Result<(), CallRefusal> {
     let fault = match notice {
-        Some(notice) if notice.size() > MAX_TEXT_LEN => FieldFault::TooLong { max: MAX_TEXT_LEN },
-        Some(notice) if notice.depth() > MAX_DEPTH => FieldFault::TooDeep { max: MAX_DEPTH },
+        Some(notice) if notice.size() > MAX_TEXT_LEN => {
+            RequestFieldFault::TooLong { max: MAX_TEXT_LEN }
+        }
+        Some(notice) if notice.depth() > MAX_DEPTH => RequestFieldFault::TooDeep { max: MAX_DEPTH },
         _ => return Ok(()),
     };
-    Err(Refusal::Invalid { field, fault })
+    Err(CallRefusal::Invalid { field, fault })
 }

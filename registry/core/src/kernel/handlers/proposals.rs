@@ -12,40 +12,44 @@ use crate::{
     kernel::{
         membership::{
             Source,
-            chain::Chain,
-            proposals::{Fate, Proposal},
+            chain::TrackedChain,
+            proposals::{ProposalOutcome, TrackedProposal},
         },
         observe::{
             roster::{self, Roster},
             rule_changes, snapshot,
         },
-        settings::Settings,
-        state::State,
+        settings::CoreSettings,
+        state::KernelState,
     },
     types::{
-        effect::Output, occurrence::Occurrence, owner_refusal::OwnerRefusal, plan::SeatChange,
-        refusal::Refusal,
+        cluster_event::ClusterEvent, effect::Output, owner_refusal::OwnerRefusal, plan::SeatChange,
+        refusal::CallRefusal,
     },
 };
 
 /// Signs proposals and their withdrawals.
 pub(crate) struct Proposer<'a> {
-    pub(crate) state: &'a mut State,
-    pub(crate) settings: &'a Settings,
+    pub(crate) state: &'a mut KernelState,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
 }
 
 impl Proposer<'_> {
     /// Returns the chain, unless a recovery or a missing signature keeps it from taking a proposal.
-    fn chain(&self) -> Result<&Chain, Refusal> {
-        let chain = self.state.membership.chain().ok_or(Refusal::StillForming)?;
+    fn chain(&self) -> Result<&TrackedChain, CallRefusal> {
+        let chain = self
+            .state
+            .membership
+            .chain()
+            .ok_or(CallRefusal::StillForming)?;
         let recovers = self.state.recovering.is_some()
             || chain
                 .pending
                 .as_ref()
                 .is_some_and(|signed| signed.record.kind.stands_alone());
         if recovers || chain.unsigned().is_some() {
-            return Err(Refusal::ValidatorsChange);
+            return Err(CallRefusal::ValidatorsChange);
         }
         Ok(chain)
     }
@@ -63,7 +67,9 @@ impl Proposer<'_> {
         let meant = if newest.is_alive() {
             Some(newest)
         } else {
-            proposals.next().filter(|_| newest.fate == Fate::Open)
+            proposals
+                .next()
+                .filter(|_| newest.fate == ProposalOutcome::Open)
         };
         Some(meant?.motion)
     }
@@ -74,7 +80,10 @@ impl Proposer<'_> {
         epoch
     }
 
-    pub(crate) fn change_owners(&mut self, change: OwnerChange) -> Result<Occurrence, Refusal> {
+    pub(crate) fn change_owners(
+        &mut self,
+        change: OwnerChange,
+    ) -> Result<ClusterEvent, CallRefusal> {
         let epoch = match change {
             OwnerChange::Withdraw if self.withdrawable().is_none() => {
                 return Err(OwnerRefusal::Unchanged.into());
@@ -87,13 +96,13 @@ impl Proposer<'_> {
             )?,
             _ => self.sign_owners(&change)?,
         };
-        Ok(Occurrence::EpochSigned {
+        Ok(ClusterEvent::EpochSigned {
             epoch,
             why: SeatChange::Owners { change },
         })
     }
 
-    fn sign_owners(&mut self, change: &OwnerChange) -> Result<Epoch, Refusal> {
+    fn sign_owners(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
         let (state, chain, now) = (&*self.state, self.chain()?, self.out.at.now);
         let roster = Roster {
             state,
@@ -129,14 +138,14 @@ impl Proposer<'_> {
             state.head(now),
             self.settings,
         );
-        let signed = signed.ok_or(Refusal::ValidatorsChange)?;
+        let signed = signed.ok_or(CallRefusal::ValidatorsChange)?;
         check_succession(&chain.document.chain(), &chain.validators, &signed.record)
             .map_err(OwnerRefusal::from)?;
         Ok(self.add(signed))
     }
 
     /// Activates a fork, or cancels that. An activation that no block carries yet is withdrawn.
-    pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<Occurrence, Refusal> {
+    pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<ClusterEvent, CallRefusal> {
         if change == ForkChange::Cancel
             && matches!(
                 self.withdrawable(),
@@ -146,13 +155,16 @@ impl Proposer<'_> {
             return self.change_params(ParamsChange::Withdraw);
         }
         let why = SeatChange::Fork { change };
-        Ok(Occurrence::EpochSigned {
+        Ok(ClusterEvent::EpochSigned {
             epoch: self.sign_rules(&Motion::Fork(change), &why)?,
             why,
         })
     }
 
-    pub(crate) fn set_params(&mut self, mut request: ParamsRequest) -> Result<Occurrence, Refusal> {
+    pub(crate) fn set_params(
+        &mut self,
+        mut request: ParamsRequest,
+    ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain()?;
         // An administrator in the older form could never be replaced, nor replace one.
         let is_supported =
@@ -164,7 +176,7 @@ impl Proposer<'_> {
     }
 
     /// Withdraws the parameters that wait for a block, or else cancels those that are scheduled.
-    pub(crate) fn cancel_params(&mut self) -> Result<Occurrence, Refusal> {
+    pub(crate) fn cancel_params(&mut self) -> Result<ClusterEvent, CallRefusal> {
         let schedule = self
             .state
             .params(self.chain()?)
@@ -177,25 +189,25 @@ impl Proposer<'_> {
         })
     }
 
-    fn change_params(&mut self, change: ParamsChange) -> Result<Occurrence, Refusal> {
+    fn change_params(&mut self, change: ParamsChange) -> Result<ClusterEvent, CallRefusal> {
         let (motion, why) = (
             Motion::Params(change.clone()),
             SeatChange::Params { change },
         );
-        Ok(Occurrence::EpochSigned {
+        Ok(ClusterEvent::EpochSigned {
             epoch: self.sign_rules(&motion, &why)?,
             why,
         })
     }
 
-    fn sign_rules(&mut self, motion: &Motion, why: &SeatChange) -> Result<Epoch, Refusal> {
+    fn sign_rules(&mut self, motion: &Motion, why: &SeatChange) -> Result<Epoch, CallRefusal> {
         if let Some(epoch) = self.repeated(motion) {
             return Ok(epoch);
         }
         let now = self.out.at.now;
         rule_changes::check(self.state, why, now)?;
         let chain = self.chain()?;
-        let is_replaced = |other: &Proposal<'_>| {
+        let is_replaced = |other: &TrackedProposal<'_>| {
             *motion == Motion::WITHDRAWAL
                 || other.motion == motion
                 || matches!(
@@ -203,15 +215,16 @@ impl Proposer<'_> {
                     (Motion::Params(_), Motion::Params(_))
                 )
         };
-        let is_due = |other: &Proposal<'_>| {
-            other.fate == Fate::Open || snapshot::observe(self.state, now, None).follow_up.is_some()
+        let is_due = |other: &TrackedProposal<'_>| {
+            other.fate == ProposalOutcome::Open
+                || snapshot::observe(self.state, now, None).follow_up.is_some()
         };
         if let Some(other) = chain
             .proposals()
             .next()
             .filter(|other| other.is_alive() && !is_replaced(other) && is_due(other))
         {
-            return Err(Refusal::ProposalOpen {
+            return Err(CallRefusal::ProposalOpen {
                 epoch: other.epoch(),
                 change: other.describe(),
             });
@@ -219,6 +232,6 @@ impl Proposer<'_> {
         let signed = why
             .rules()
             .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings));
-        Ok(self.add(signed.ok_or(Refusal::ValidatorsChange)?))
+        Ok(self.add(signed.ok_or(CallRefusal::ValidatorsChange)?))
     }
 }

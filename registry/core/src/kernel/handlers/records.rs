@@ -10,21 +10,21 @@ use crate::{
         membership::{
             Source,
             disruption::Budget,
-            proposals::{Fate, Proposal},
+            proposals::{ProposalOutcome, TrackedProposal},
         },
         observe::{budget, fences, roster::Roster, snapshot},
-        settings::Settings,
-        state::State,
+        settings::CoreSettings,
+        state::KernelState,
     },
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
-        occurrence::Occurrence,
         plan::SeatChange,
     },
 };
 
 /// Whether the engine's budget fits a record with these members. If not, the record waits for it.
-pub(crate) fn is_protected(state: &mut State, members: &[Member], out: &mut Output) -> bool {
+pub(crate) fn is_protected(state: &mut KernelState, members: &[Member], out: &mut Output) -> bool {
     let applied = match state.disruption.applied().cloned() {
         Some(applied) => applied,
         // The engine takes a budget, and has none yet.
@@ -45,8 +45,8 @@ pub(crate) fn is_protected(state: &mut State, members: &[Member], out: &mut Outp
 
 /// Signs planned records, and tracks them until they are in force or void.
 pub(crate) struct Records<'a> {
-    pub(crate) state: &'a mut State,
-    pub(crate) settings: &'a Settings,
+    pub(crate) state: &'a mut KernelState,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
 }
 
@@ -73,7 +73,7 @@ impl Records<'_> {
         };
         let found = chain
             .proposals()
-            .filter(|proposal| proposal.fate == Fate::InForce)
+            .filter(|proposal| proposal.fate == ProposalOutcome::InForce)
             .find(|proposal| {
                 proposal.lacks_owners()
                     || (is_new_epoch && proposal.epoch() == chain.validators.epoch())
@@ -158,7 +158,7 @@ impl Records<'_> {
             None if let SeatChange::Reissued { voided } = why => {
                 let (state, observed) = (&*self.state, &snapshot::observe(self.state, now, None));
                 // The operator may have withdrawn it since the plan was made.
-                let voided = chain.proposal(voided).filter(Proposal::is_alive);
+                let voided = chain.proposal(voided).filter(TrackedProposal::is_alive);
                 let again = voided.and_then(|voided| {
                     Roster {
                         state,
@@ -192,6 +192,6 @@ impl Records<'_> {
         }
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
-        self.out.event(&Occurrence::EpochSigned { epoch, why });
+        self.out.event(&ClusterEvent::EpochSigned { epoch, why });
     }
 }

@@ -9,17 +9,17 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::{frontier, settings::Settings, state::State},
+    kernel::{frontier, settings::CoreSettings, state::KernelState},
     mutant,
     types::{
         call::{CallError, Signed},
-        refusal::Refusal,
+        refusal::CallRefusal,
     },
 };
 
 /// Notes the outcome of a registration or heartbeat of a node in `epoch`.
 pub(crate) fn note_outcome(
-    state: &mut State,
+    state: &mut KernelState,
     now: Now,
     signed: Signed,
     epoch: Option<Epoch>,
@@ -28,7 +28,7 @@ pub(crate) fn note_outcome(
     match (error, epoch) {
         (None, _) => state.refused_validators.note_accepted(&signed.key),
         // Anybody can cause this refusal, with a copy of an accepted request.
-        (Some(CallError::Refused(Refusal::Replay { .. })), _) => {}
+        (Some(CallError::Refused(CallRefusal::Replay { .. })), _) => {}
         (Some(_), Some(epoch)) if state.membership.has_named(&signed.key) => {
             state
                 .refused_validators
@@ -43,28 +43,28 @@ pub(crate) fn note_outcome(
 /// # Errors
 /// When the key has never had a seat, or asks too often.
 pub(crate) fn show_frontier(
-    state: &mut State,
-    settings: &Settings,
+    state: &mut KernelState,
+    settings: &CoreSettings,
     now: Now,
     signed: Signed,
     request: FrontierRequest,
-) -> Result<FrontierResponse, Refusal> {
+) -> Result<FrontierResponse, CallRefusal> {
     let key = &signed.key;
-    let chain = state.membership.chain().ok_or(Refusal::UnknownKey)?;
+    let chain = state.membership.chain().ok_or(CallRefusal::UnknownKey)?;
 
     // The store may be too old to know a validator of the archive's epoch.
     let later_archive = state.archives.ahead_of(chain);
     let had_seat =
         chain.has_named(key) || later_archive.is_some_and(|end| end.validators.contains(key));
     if !had_seat || mutant!(RefusedShownNothing) {
-        return Err(Refusal::UnknownKey);
+        return Err(CallRefusal::UnknownKey);
     }
 
     state
         .refused_validators
         .note(&state.membership, now, signed, request.epoch);
     if !state.refused_validators.count_request(now, key) {
-        return Err(Refusal::TooMany);
+        return Err(CallRefusal::TooMany);
     }
 
     let chain_id = chain.document.chain().id.0;

@@ -19,15 +19,15 @@ use super::{
 };
 use crate::{
     kernel::{
-        discovery, fleet::START_GRACE, frontier, nodes::Node, observe::forming, settings::Settings,
-        state::State,
+        discovery, fleet::START_GRACE, frontier, nodes::Node, observe::forming,
+        settings::CoreSettings, state::KernelState,
     },
     types::{
         call::{CallError, Signed},
+        cluster_event::ClusterEvent,
         effect::{Count, Effect, Moment, Output},
         node::NodeRecord,
-        occurrence::Occurrence,
-        refusal::{FieldFault, Refusal, Welcome},
+        refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
         rights::Grant,
         stored::Write,
     },
@@ -35,8 +35,8 @@ use crate::{
 
 /// Handles calls of nodes.
 pub(crate) struct Registrar<'a> {
-    pub(crate) state: &'a mut State,
-    pub(crate) settings: &'a Settings,
+    pub(crate) state: &'a mut KernelState,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
 }
 
@@ -83,7 +83,7 @@ impl Registrar<'_> {
         let registered = match registration::register(self.state, now, &caller, request) {
             Ok(registered) => registered,
             Err(refusal) => {
-                if let Refusal::StoreLost { genesis } = refusal {
+                if let CallRefusal::StoreLost { genesis } = refusal {
                     self.state
                         .membership
                         .note_foreign(genesis, is_trusted, &signed.key, self.out);
@@ -112,7 +112,7 @@ impl Registrar<'_> {
         }
         self.state.nodes.apply_record(registered.record, Some(now));
         if starts {
-            self.out.event(&Occurrence::Registered {
+            self.out.event(&ClusterEvent::Registered {
                 node: label.clone(),
                 incarnation: request.incarnation,
                 welcome: registered.welcome.clone(),
@@ -128,13 +128,13 @@ impl Registrar<'_> {
     /// Returns the signed refusal of a process whose key another one has.
     fn refuse_process(
         &mut self,
-        refusal: Refusal,
+        refusal: CallRefusal,
         key: &PublicKey,
         request: &RegisterRequest,
     ) -> CallError {
         let now = self.out.at.now;
         if !self.state.nodes.count_refusal(now, key) {
-            return Refusal::TooMany.into();
+            return CallRefusal::TooMany.into();
         }
         let Some(chain) = self.state.membership.chain() else {
             return refusal.into();
@@ -150,7 +150,7 @@ impl Registrar<'_> {
     fn register_response(
         &self,
         label: &NodeId,
-        welcome: &Welcome,
+        welcome: &LabelOrigin,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
         let node = self
@@ -158,7 +158,7 @@ impl Registrar<'_> {
             .nodes
             .all()
             .get(label)
-            .ok_or(Refusal::UnknownKey)?;
+            .ok_or(CallRefusal::UnknownKey)?;
         let waiting_for = forming::waiting_for(self.state);
         let is_approved = self.state.may_validate(&node.record);
         let message = match waiting_for {
@@ -244,7 +244,7 @@ impl Registrar<'_> {
         let signature = authority.sign(&record.signable(&chain).bytes(form));
         let record = record.with_signature(signature);
         self.state.membership.form(document, record, self.out);
-        self.out.event(&Occurrence::GenesisFormed {
+        self.out.event(&ClusterEvent::GenesisFormed {
             chain_id: chain.id,
             genesis: chain.genesis,
             validators: labels,
@@ -264,9 +264,9 @@ impl Registrar<'_> {
             .count(at.now, &signed.key, signed.counter)?;
         let label = beat.node_id.clone();
         if beat.evidence.len() > MAX_MEMBERS {
-            let fault = FieldFault::TooMany { max: MAX_MEMBERS };
+            let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
-            return Err(Refusal::Invalid { field, fault }.into());
+            return Err(CallRefusal::Invalid { field, fault }.into());
         }
         let evidence = std::mem::take(&mut beat.evidence);
         let approvals = beat
@@ -298,7 +298,7 @@ impl Registrar<'_> {
                 self.state.progress.note_past(&halt, self.out);
             }
             if data_lost && !had_lost_data {
-                self.out.event(&Occurrence::DataLost {
+                self.out.event(&ClusterEvent::DataLost {
                     node: label.clone(),
                 });
             }
@@ -350,6 +350,6 @@ impl Registrar<'_> {
 
     fn health(&self, label: &NodeId, counted: bool) -> Result<HealthResponse, CallError> {
         let health = discovery::health(self.state, self.out.at.now, label, counted);
-        Ok(health.ok_or(Refusal::UnknownKey)?)
+        Ok(health.ok_or(CallRefusal::UnknownKey)?)
     }
 }

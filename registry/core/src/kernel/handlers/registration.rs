@@ -27,10 +27,10 @@ use axolotl_common::{
 use crate::{
     MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_NODE_NUMBER, MAX_NODES_KNOWN, MAX_NUMBER_STEP,
     MAX_STRANGERS, MAX_VERSION_LEN, Now,
-    kernel::{nodes::Node, observe::access, state::State},
+    kernel::{nodes::Node, observe::access, state::KernelState},
     types::{
         node::{NodeRecord, parse_address},
-        refusal::{FieldFault, Refusal, Welcome},
+        refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
         rights::{Grant, Standing},
     },
 };
@@ -51,7 +51,7 @@ pub(crate) struct Registered {
     /// The record of the key that this node supersedes.
     pub superseded: Option<NodeRecord>,
     /// How the label was chosen, for the answer.
-    pub welcome: Welcome,
+    pub welcome: LabelOrigin,
     /// Whether something changed that other nodes should know.
     pub news: bool,
 }
@@ -73,18 +73,18 @@ pub(crate) struct Caller {
 /// [`other_process`]; changes nothing.
 ///
 /// # Errors
-/// See [`Refusal`].
+/// See [`CallRefusal`].
 pub(crate) fn register(
-    state: &State,
+    state: &KernelState,
     now: Now,
     caller: &Caller,
     request: &RegisterRequest,
-) -> Result<Registered, Refusal> {
+) -> Result<Registered, CallRefusal> {
     check_request(request)?;
     let known = state.nodes.by_key(&caller.key);
     check_chain(state, request)?;
     if access::is_barred(state, &caller.key) {
-        return Err(Refusal::Barred);
+        return Err(CallRefusal::Barred);
     }
     let is_known = known.map_or(state.membership.has_named(&caller.key), |node| {
         !state.has_lost_admission(&node.record)
@@ -126,16 +126,16 @@ pub(crate) fn register(
         && !state.rules.open_registration
         && (is_endorsed || known.is_some_and(|node| node.record.needs_endorsement));
     if !is_admitted && !state.rules.open_registration {
-        return Err(Refusal::JoinToken);
+        return Err(CallRefusal::JoinToken);
     }
     let registered = match known {
         Some(node) => {
             let old = &node.record;
             if old.volume_id != request.volume_id {
-                return Err(Refusal::OtherVolume);
+                return Err(CallRefusal::OtherVolume);
             }
             if request.incarnation < old.incarnation {
-                return Err(Refusal::Incarnation {
+                return Err(CallRefusal::Incarnation {
                     got: request.incarnation,
                     known: old.incarnation,
                 });
@@ -156,15 +156,15 @@ pub(crate) fn register(
                 && holds_place(state, &record)
                 && !has_free_place(state)
             {
-                return Err(Refusal::Full);
+                return Err(CallRefusal::Full);
             }
             let wished = request.node_id.as_ref();
             let welcome = match wished.filter(|wished| **wished != old.label) {
-                Some(wished) => Welcome::BackAs {
+                Some(wished) => LabelOrigin::BackAs {
                     label: old.label.clone(),
                     wished: wished.clone(),
                 },
-                None => Welcome::Back,
+                None => LabelOrigin::Back,
             };
             let news = NodeRecord {
                 counter: old.counter,
@@ -186,11 +186,11 @@ pub(crate) fn register(
 
 /// Returns why a process must not act under its key, if another one has the key.
 pub(crate) fn other_process(
-    state: &State,
+    state: &KernelState,
     now: Now,
     key: &PublicKey,
     request: &RegisterRequest,
-) -> Option<Refusal> {
+) -> Option<CallRefusal> {
     let node = state.nodes.by_key(key)?;
     let old = &node.record;
     if request.volume_id != old.volume_id || request.process == old.process {
@@ -198,7 +198,7 @@ pub(crate) fn other_process(
     }
     // Each start of a directory is counted before it registers.
     if request.incarnation <= old.incarnation {
-        return Some(Refusal::OtherStart {
+        return Some(CallRefusal::OtherStart {
             label: old.label.clone(),
             got: request.incarnation,
             known: old.incarnation,
@@ -207,24 +207,24 @@ pub(crate) fn other_process(
     // A process that ends closes its stream; a process whose machine is lost falls silent as well.
     let spoke = |at: Now| now.saturating_sub(at) < TAKEN_FOR_ALIVE;
     let lives = node.live.stream != 0 && node.live.beat.as_ref().is_some_and(|(at, _)| spoke(*at));
-    lives.then(|| Refusal::RunsTwice {
+    lives.then(|| CallRefusal::RunsTwice {
         node: old.label.clone(),
     })
 }
 
 /// Whether the chain that the node knows is this registry's.
-fn check_chain(state: &State, request: &RegisterRequest) -> Result<(), Refusal> {
+fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), CallRefusal> {
     let known = state.membership.chain().map(|chain| chain.document.hash());
     match (request.genesis_hash, known) {
-        (Some(genesis), None) => Err(Refusal::StoreLost { genesis }),
-        (Some(got), Some(known)) if got != known => Err(Refusal::OtherChain { got, known }),
+        (Some(genesis), None) => Err(CallRefusal::StoreLost { genesis }),
+        (Some(got), Some(known)) if got != known => Err(CallRefusal::OtherChain { got, known }),
         _ => Ok(()),
     }
 }
 
 /// Checks that only one node claims to be first in the genesis; once the genesis is formed, the claim is
 /// ignored.
-fn check_leader(state: &State, registered: &Registered) -> Result<(), Refusal> {
+fn check_leader(state: &KernelState, registered: &Registered) -> Result<(), CallRefusal> {
     if state.membership.chain().is_some() || !registered.record.is_leader {
         return Ok(());
     }
@@ -242,7 +242,7 @@ fn check_leader(state: &State, registered: &Registered) -> Result<(), Refusal> {
                 && Some(other.public_key) != out
         });
     match other {
-        Some(other) => Err(Refusal::TwoLeaders {
+        Some(other) => Err(CallRefusal::TwoLeaders {
             node: other.label.clone(),
         }),
         None => Ok(()),
@@ -250,7 +250,12 @@ fn check_leader(state: &State, registered: &Registered) -> Result<(), Refusal> {
 }
 
 /// Returns the instance that runs a node on record, which registers with this grant.
-fn instance_of(state: &State, now: Now, old: &NodeRecord, grant: Option<&Grant>) -> Option<NodeId> {
+fn instance_of(
+    state: &KernelState,
+    now: Now,
+    old: &NodeRecord,
+    grant: Option<&Grant>,
+) -> Option<NodeId> {
     let Some(Grant::Instance(label)) = grant else {
         return old.instance.clone();
     };
@@ -265,12 +270,12 @@ fn instance_of(state: &State, now: Now, old: &NodeRecord, grant: Option<&Grant>)
 }
 
 /// Whether a node counts towards [`MAX_STRANGERS`].
-fn holds_place(state: &State, record: &NodeRecord) -> bool {
+fn holds_place(state: &KernelState, record: &NodeRecord) -> bool {
     !state.may_validate(record) && !state.has_lost_admission(record)
 }
 
 /// Whether one more node that may not become a validator can be admitted.
-fn has_free_place(state: &State) -> bool {
+fn has_free_place(state: &KernelState) -> bool {
     let nodes = state.nodes.all().values();
     nodes
         .filter(|node| holds_place(state, &node.record))
@@ -280,12 +285,12 @@ fn has_free_place(state: &State) -> bool {
 
 /// Finds the label of a new key.
 fn admit(
-    state: &State,
+    state: &KernelState,
     now: Now,
     mut record: NodeRecord,
     request: &RegisterRequest,
     grant: Option<&Grant>,
-) -> Result<Registered, Refusal> {
+) -> Result<Registered, CallRefusal> {
     let strangers = state.nodes.all().values().map(|node| &node.record);
     let strangers = strangers.filter(|record| !state.may_validate(record));
     let is_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
@@ -296,12 +301,12 @@ fn admit(
     };
     let has_room = strangers.count() < MAX_STRANGER_RECORDS && has_free_place(state);
     if is_full || (is_stranger && !has_room) {
-        return Err(Refusal::Full);
+        return Err(CallRefusal::Full);
     }
     let volume = |node: &&Node| node.record.volume_id == request.volume_id;
     if let Some(node) = state.nodes.all().values().find(volume) {
         let node = node.record.label.clone();
-        return Err(Refusal::VolumeTaken { node });
+        return Err(CallRefusal::VolumeTaken { node });
     }
     // A store that is older than the chain does not know the node, but the validators know it by this label.
     let chain = state.membership.chain();
@@ -316,7 +321,7 @@ fn admit(
         if let Some(holder) = holder {
             if lives(state, now, &holder.label) {
                 let node = holder.label.clone();
-                return Err(Refusal::LabelTaken { node });
+                return Err(CallRefusal::LabelTaken { node });
             }
             superseded = Some(NodeRecord {
                 superseded_by: Some(assigned.clone()),
@@ -326,24 +331,24 @@ fn admit(
         match state.nodes.all().contains_key(instance) {
             true => {
                 let (label, wished) = (assigned.clone(), instance.clone());
-                (assigned, Welcome::NewDirectory { label, wished })
+                (assigned, LabelOrigin::NewDirectory { label, wished })
             }
             false => {
                 let label = named.unwrap_or(instance).clone();
-                (label.clone(), Welcome::AsWished { label })
+                (label.clone(), LabelOrigin::AsWished { label })
             }
         }
     } else if let Some(label) = named {
-        (label.clone(), Welcome::Back)
+        (label.clone(), LabelOrigin::Back)
     } else {
         match &request.node_id {
             None => {
                 let label = assigned.clone();
-                (assigned, Welcome::Assigned { label })
+                (assigned, LabelOrigin::Assigned { label })
             }
             Some(wished) if is_living_label(state, now, wished) => {
                 let node = wished.clone();
-                return Err(Refusal::LabelTaken { node });
+                return Err(CallRefusal::LabelTaken { node });
             }
             Some(wished) if is_reserved(state, wished) => {
                 record.requested_label = state
@@ -352,20 +357,20 @@ fn admit(
                     .contains_key(wished)
                     .then(|| wished.clone());
                 let (label, wished) = (assigned.clone(), wished.clone());
-                (assigned, Welcome::NumberTaken { label, wished })
+                (assigned, LabelOrigin::NumberTaken { label, wished })
             }
             Some(wished) => {
                 let label = wished.clone();
-                (wished.clone(), Welcome::AsWished { label })
+                (wished.clone(), LabelOrigin::AsWished { label })
             }
         }
     };
     record.number = label.number().unwrap_or(next);
     record.label = label;
     if record.number > MAX_NODE_NUMBER {
-        return Err(Refusal::Invalid {
+        return Err(CallRefusal::Invalid {
             field: "node_id",
-            fault: FieldFault::TooLarge {
+            fault: RequestFieldFault::TooLarge {
                 max: MAX_NODE_NUMBER,
             },
         });
@@ -378,14 +383,14 @@ fn admit(
     })
 }
 
-fn is_living_label(state: &State, now: Now, label: &NodeId) -> bool {
+fn is_living_label(state: &KernelState, now: Now, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     node.is_some_and(|node| node.record.superseded_by.is_none()) && lives(state, now, label)
 }
 
 /// Whether a label is not to be had by a request: another key or an instance has it or its number, or the
 /// number is far above all others.
-fn is_reserved(state: &State, label: &NodeId) -> bool {
+fn is_reserved(state: &KernelState, label: &NodeId) -> bool {
     let is_taken =
         state.nodes.all().contains_key(label) || state.fleet.managed().contains_key(label);
     let next = state.max_number() + 1;
@@ -397,7 +402,7 @@ fn is_reserved(state: &State, label: &NodeId) -> bool {
 }
 
 /// Whether a node reports, or its peers reach it.
-fn lives(state: &State, now: Now, label: &NodeId) -> bool {
+fn lives(state: &KernelState, now: Now, label: &NodeId) -> bool {
     state.verdicts(now).get(label).is_some_and(|verdict| {
         // The node has not reported since the registry's own start: it may be alive, unless this registry
         // runs it, for then the caller is what runs now.
@@ -412,25 +417,25 @@ fn lives(state: &State, now: Now, label: &NodeId) -> bool {
     })
 }
 
-fn check_request(request: &RegisterRequest) -> Result<(), Refusal> {
-    let invalid = |field, fault| Err(Refusal::Invalid { field, fault });
+fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
+    let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
     if !matches!(request.role, Role::Validator | Role::Observer) {
-        return invalid("role", FieldFault::Role);
+        return invalid("role", RequestFieldFault::Role);
     }
     if request.role == Role::Observer && request.is_leader {
-        return invalid("is_leader", FieldFault::ObserverLeads);
+        return invalid("is_leader", RequestFieldFault::ObserverLeads);
     }
     if request.incarnation == 0 {
-        return invalid("incarnation", FieldFault::Zero);
+        return invalid("incarnation", RequestFieldFault::Zero);
     }
     if request.addresses.is_empty() || request.addresses.len() > MAX_ADDRESSES {
         let (min, max) = (1, MAX_ADDRESSES);
-        return invalid("addresses", FieldFault::Count { min, max });
+        return invalid("addresses", RequestFieldFault::Count { min, max });
     }
     for address in &request.addresses {
         if address.len() > MAX_ADDRESS_LEN || parse_address(address).is_none() {
             let address = address.clone();
-            return invalid("addresses", FieldFault::Address { address });
+            return invalid("addresses", RequestFieldFault::Address { address });
         }
     }
     for (field, url) in [
@@ -443,18 +448,21 @@ fn check_request(request: &RegisterRequest) -> Result<(), Refusal> {
             !rest.is_empty() && rest.bytes().all(|b| b.is_ascii_graphic() && b != b'"')
         });
         if !fits || url.len() > MAX_ADDRESS_LEN {
-            return invalid(field, FieldFault::Url);
+            return invalid(field, RequestFieldFault::Url);
         }
     }
     let version = &request.version;
     if version.len() > MAX_VERSION_LEN || !version.bytes().all(|b| (32..127).contains(&b)) {
         let max = MAX_VERSION_LEN;
-        return invalid("version", FieldFault::Characters { max });
+        return invalid("version", RequestFieldFault::Characters { max });
     }
     let (from, to) = (request.versions.protocol_from, request.versions.protocol_to);
     if from > to {
         let max = to.into();
-        return invalid("versions.protocol_from", FieldFault::TooLarge { max });
+        return invalid(
+            "versions.protocol_from",
+            RequestFieldFault::TooLarge { max },
+        );
     }
     Ok(())
 }

@@ -9,19 +9,19 @@ use std::collections::BTreeSet;
 use axolotl_common::NodeId;
 
 use crate::{
-    kernel::{fleet::lifecycle::Managed, state::State},
+    kernel::{fleet::lifecycle::Managed, state::KernelState},
     mutant,
     types::{
         effect::Output,
-        instance::{Exit, Found, Origin},
+        instance::{Exit, InstanceOrigin, ListedInstance},
         reason::Stop,
     },
 };
 
 /// Interprets the first listing: the instances that have `ended`, and the nodes with `data`.
 pub(super) fn look_back(
-    state: &mut State,
-    ended: &[Found],
+    state: &mut KernelState,
+    ended: &[ListedInstance],
     data: &BTreeSet<NodeId>,
     out: &mut Output,
 ) {
@@ -35,12 +35,12 @@ pub(super) fn look_back(
         let all_stopped = managed().all(|managed| managed.record.stopped.is_some());
         let is_needed = |managed: &Managed| {
             let record = &managed.record;
-            let has_data = record.origin == Origin::Given || data.contains(&record.label);
+            let has_data = record.origin == InstanceOrigin::Given || data.contains(&record.label);
             // A stale store does not know who has a seat.
             let may_vote = is_stale || state.is_member(&record.label);
             // A stopped spare would be removed, and its successor copy the state.
             let may_be_spare = state.rules.spare_nodes > 0
-                && record.origin == Origin::Registry
+                && record.origin == InstanceOrigin::Registry
                 && !record.observer;
             has_data
                 && (may_vote || may_be_spare)
@@ -61,7 +61,7 @@ pub(super) fn look_back(
 }
 
 /// Whether a quorum may be running. Of validators that others run, nothing is known yet.
-fn quorum_runs(state: &State) -> bool {
+fn quorum_runs(state: &KernelState) -> bool {
     state.membership.chain().is_none_or(|chain| {
         let running = chain.validators.members().iter().filter(|member| {
             let managed = match state.nodes.by_key(&member.public_key) {
@@ -75,13 +75,13 @@ fn quorum_runs(state: &State) -> bool {
 }
 
 /// Records the nodes that somebody stopped while no registry watched.
-fn note_stops(state: &mut State, ended: &[Found], out: &mut Output) {
+fn note_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut Output) {
     let clean = ended
         .iter()
         .filter(|found| found.ended == Some(Exit::Clean));
     for label in clean
         .map(|found| &found.instance.node)
-        .filter(|label| Some(*label) != state.claims.restarting.as_ref())
+        .filter(|label| Some(*label) != state.feature_requests.restarting.as_ref())
     {
         let record = state
             .fleet

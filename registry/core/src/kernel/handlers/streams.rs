@@ -13,13 +13,13 @@ use axolotl_common::{
 use super::notices;
 use crate::{
     kernel::{
-        discovery, membership::chain::Chain, observe::access, recovery::Recovery,
-        settings::Settings, signatures, state::State,
+        discovery, membership::chain::TrackedChain, observe::access, recovery::Recovery,
+        settings::CoreSettings, signatures, state::KernelState,
     },
     types::{
         call::{CallError, Signed},
         effect::{Effect, Output},
-        refusal::{FieldFault, Refusal},
+        refusal::{CallRefusal, RequestFieldFault},
     },
 };
 
@@ -74,13 +74,13 @@ impl Sent {
     }
 
     /// Returns the lists and records that have changed since they were last sent to a node of this release.
-    fn update(&mut self, state: &State, versions: &Versions) -> Vec<Directive> {
+    fn update(&mut self, state: &KernelState, versions: &Versions) -> Vec<Directive> {
         let (chain, mut orders) = (state.membership.chain(), Vec::new());
         let directive = |record: &SignedRecord| Directive::EpochRecord {
             record: record.clone(),
         };
         // A node that missed a recovery receives its record.
-        let recovered = chain.and_then(Chain::newest_recovery);
+        let recovered = chain.and_then(TrackedChain::newest_recovery);
         let number = recovered.map(|signed| signed.record.number);
         if std::mem::replace(&mut self.recovered, number) != number {
             orders.extend(recovered.map(directive));
@@ -98,7 +98,7 @@ impl Sent {
 
         let pending = chain.and_then(|chain| chain.pending.as_ref());
         let proposal = chain
-            .and_then(Chain::open_proposal)
+            .and_then(TrackedChain::open_proposal)
             .map(|proposal| proposal.signed);
         let waiting = proposal
             .filter(|_| proposal != pending)
@@ -130,7 +130,7 @@ fn is_readable(signed: &SignedRecord, versions: &Versions) -> bool {
 }
 
 /// Returns the changes of the owners after an epoch, as many as a directive holds.
-fn owner_changes(chain: &Chain, after: Epoch) -> Vec<SignedRecord> {
+fn owner_changes(chain: &TrackedChain, after: Epoch) -> Vec<SignedRecord> {
     let mut bytes = 0;
     let fits = |signed: &&SignedRecord| {
         bytes += signed.size();
@@ -146,9 +146,9 @@ fn owner_changes(chain: &Chain, after: Epoch) -> Vec<SignedRecord> {
 
 /// Opens and closes control streams, and decides what is sent on them.
 pub(crate) struct Streams<'a> {
-    pub(crate) state: &'a mut State,
+    pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) settings: &'a Settings,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
 }
 
@@ -165,9 +165,9 @@ impl Streams<'_> {
             .nodes
             .count(self.out.at.now, &signed.key, signed.counter)?;
         if after > MAX_DIRECTIVE_NUMBER {
-            return Err(Refusal::Invalid {
+            return Err(CallRefusal::Invalid {
                 field: "after",
-                fault: FieldFault::TooLarge {
+                fault: RequestFieldFault::TooLarge {
                     max: MAX_DIRECTIVE_NUMBER,
                 },
             }
@@ -177,7 +177,7 @@ impl Streams<'_> {
             .state
             .nodes
             .by_key(&signed.key)
-            .ok_or(Refusal::UnknownKey)?;
+            .ok_or(CallRefusal::UnknownKey)?;
         let replaced = node.live.stream != 0;
         let label = node.record.label.clone();
         self.state.nodes.set_stream(&label, number);
@@ -283,9 +283,9 @@ impl Streams<'_> {
         if let Some(recovery) = &answer.recovery
             && !is_credible(recovery, starts, generation)
         {
-            return Err(Refusal::Invalid {
+            return Err(CallRefusal::Invalid {
                 field: "recovery",
-                fault: FieldFault::NotCredible,
+                fault: RequestFieldFault::NotCredible,
             }
             .into());
         }

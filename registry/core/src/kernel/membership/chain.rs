@@ -16,12 +16,12 @@ use axolotl_common::{
 };
 
 use super::{
-    proposals::{Fate, Proposal},
+    proposals::{ProposalOutcome, TrackedProposal},
     tenures::Tenures,
 };
 use crate::{
     Now,
-    kernel::{recovery::Epochs, settings::Settings},
+    kernel::{recovery::Epochs, settings::CoreSettings},
 };
 
 /// Blocks within which a planned record must be carried, counted from the head when the record is signed;
@@ -44,7 +44,7 @@ const EXPIRY_SLACK_BLOCKS: u64 = 5;
 
 /// The chain, once its genesis is formed.
 #[derive(Clone, Debug)]
-pub struct Chain {
+pub struct TrackedChain {
     /// Genesis document.
     pub document: GenesisDocument,
     /// The keys that may sign its records.
@@ -126,7 +126,7 @@ pub enum EpochNews {
     Void(Epoch),
 }
 
-impl Chain {
+impl TrackedChain {
     /// Returns the chain of a genesis document and its signed record.
     pub fn new(document: GenesisDocument, record: SignedRecord) -> Self {
         let rule = document.axolotl().quorum;
@@ -282,7 +282,7 @@ impl Chain {
     }
 
     /// Returns the proposal with this number.
-    pub fn proposal(&self, epoch: Epoch) -> Option<Proposal<'_>> {
+    pub fn proposal(&self, epoch: Epoch) -> Option<TrackedProposal<'_>> {
         let (motion, old) = self.motions.get(&epoch)?;
         let (signed, old) = (self.records.get(&epoch)?, self.sets.get(old)?);
         let carried = self
@@ -299,17 +299,17 @@ impl Chain {
             .as_ref()
             .is_some_and(|pending| pending.record.kind.stands_alone());
         let is_tracked = recovers || self.waiting().any(|waiting| waiting.record.number == epoch);
-        let open = Proposal {
+        let open = TrackedProposal {
             signed,
             old,
             motion,
-            fate: Fate::Open,
+            fate: ProposalOutcome::Open,
         };
         Some(open.judged(carried.map(|carried| &carried.record), next, is_tracked))
     }
 
     /// Returns all proposals, newest first.
-    pub fn proposals(&self) -> impl Iterator<Item = Proposal<'_>> {
+    pub fn proposals(&self) -> impl Iterator<Item = TrackedProposal<'_>> {
         self.motions
             .keys()
             .rev()
@@ -317,10 +317,10 @@ impl Chain {
     }
 
     /// Returns the proposal, or the withdrawal, that waits for a block. A change of the validators may have been signed since.
-    pub fn open_proposal(&self) -> Option<Proposal<'_>> {
+    pub fn open_proposal(&self) -> Option<TrackedProposal<'_>> {
         self.proposals()
             .next()
-            .filter(|proposal| proposal.fate == Fate::Open)
+            .filter(|proposal| proposal.fate == ProposalOutcome::Open)
     }
 
     /// Returns that proposal, if it is a parameter record.
@@ -542,7 +542,7 @@ impl Chain {
         members: Vec<Member>,
         ownership: Option<Box<Ownership>>,
         head: Height,
-        settings: &Settings,
+        settings: &CoreSettings,
     ) -> Option<SignedRecord> {
         let record = self.next_record(RecordKind::Planned, members, ownership, head, settings);
         // A proposal may wait for an approval that never comes.
@@ -565,7 +565,7 @@ impl Chain {
         &self,
         kind: RecordKind,
         head: Height,
-        settings: &Settings,
+        settings: &CoreSettings,
     ) -> Option<SignedRecord> {
         let may_follow = |pending: &SignedRecord| {
             !pending.signature.is_missing()
@@ -617,7 +617,7 @@ impl Chain {
         members: Vec<Member>,
         ownership: Option<Box<Ownership>>,
         head: Height,
-        settings: &Settings,
+        settings: &CoreSettings,
     ) -> EpochRecord {
         // Records expire in the order in which they were signed, unless one names a height.
         let head = self

@@ -8,9 +8,9 @@ use super::votes::Silence;
 use crate::{
     Now,
     types::{
+        cluster_event::ClusterEvent,
         effect::{Effect, Output},
         node::{Equivocation, NodeRecord, Swap},
-        occurrence::Occurrence,
         stored::{Stored, Write},
     },
 };
@@ -88,7 +88,7 @@ impl Conduct {
     pub(crate) fn equivocated(&mut self, node: NodeId, proof: Equivocation, out: &mut Output) {
         let now = out.at.now;
         out.persist(Write::Equivocation(Box::new(proof.clone())));
-        out.event(&Occurrence::Equivocated {
+        out.event(&ClusterEvent::Equivocated {
             node,
             symptom: proof.symptom(now, now),
         });

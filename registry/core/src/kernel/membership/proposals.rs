@@ -9,7 +9,7 @@ use axolotl_common::{
 
 /// What has become of a proposal's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate<'a> {
+pub enum ProposalOutcome<'a> {
     /// It is the newest proposal, and a block may carry it.
     Open,
     /// A final block carries it.
@@ -28,7 +28,7 @@ pub enum Fate<'a> {
 
 /// A record that changes owners, forks or parameters, or withdraws such a change.
 #[derive(Clone, Copy, Debug)]
-pub struct Proposal<'a> {
+pub struct TrackedProposal<'a> {
     /// The record, with the approvals that validators have reported.
     pub signed: &'a SignedRecord,
     /// The validators that it succeeds.
@@ -36,10 +36,10 @@ pub struct Proposal<'a> {
     /// What it asks for.
     pub motion: &'a Motion,
     /// What has become of it.
-    pub fate: Fate<'a>,
+    pub fate: ProposalOutcome<'a>,
 }
 
-impl<'a> Proposal<'a> {
+impl<'a> TrackedProposal<'a> {
     /// Returns the number of the record.
     pub fn epoch(&self) -> Epoch {
         self.signed.record.number
@@ -52,7 +52,11 @@ impl<'a> Proposal<'a> {
 
     /// Whether it may still take effect, by this record or by one that is issued in its place.
     pub fn is_alive(&self) -> bool {
-        *self.motion != Motion::WITHDRAWAL && matches!(self.fate, Fate::Open | Fate::Displaced(_))
+        *self.motion != Motion::WITHDRAWAL
+            && matches!(
+                self.fate,
+                ProposalOutcome::Open | ProposalOutcome::Displaced(_)
+            )
     }
 
     /// Whether owners decide about it, and too few of their approvals are known here. Stored approvals are verified.
@@ -79,18 +83,18 @@ impl<'a> Proposal<'a> {
     ) -> Self {
         let record = &self.signed.record;
         let fate = match (carried, next) {
-            (None, Some(_)) => Fate::Superseded,
-            (None, None) if is_tracked => Fate::Open,
-            (None, None) => Fate::Expired,
-            (Some(carried), _) if carried.number == record.number => Fate::InForce,
+            (None, Some(_)) => ProposalOutcome::Superseded,
+            (None, None) if is_tracked => ProposalOutcome::Open,
+            (None, None) => ProposalOutcome::Expired,
+            (Some(carried), _) if carried.number == record.number => ProposalOutcome::InForce,
             (Some(carried), _) if record.expiry_height <= Some(carried.base_height) => {
-                Fate::Expired
+                ProposalOutcome::Expired
             }
-            (Some(carried), _) if self.is_withdrawn_by(carried) => Fate::Withdrawn,
-            (Some(_), Some(next)) if next == self.motion => Fate::Reissued,
-            (Some(_), Some(_)) => Fate::Withdrawn,
-            (Some(carried), None) if self.outlasts(carried) => Fate::Displaced(carried),
-            (Some(_), None) => Fate::Expired,
+            (Some(carried), _) if self.is_withdrawn_by(carried) => ProposalOutcome::Withdrawn,
+            (Some(_), Some(next)) if next == self.motion => ProposalOutcome::Reissued,
+            (Some(_), Some(_)) => ProposalOutcome::Withdrawn,
+            (Some(carried), None) if self.outlasts(carried) => ProposalOutcome::Displaced(carried),
+            (Some(_), None) => ProposalOutcome::Expired,
         };
         Self { fate, ..self }
     }

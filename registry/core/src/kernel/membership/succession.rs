@@ -13,7 +13,7 @@ use axolotl_common::{
     membership::{MAX_RECORD_BYTES, check_members},
 };
 
-use super::chain::Chain;
+use super::chain::TrackedChain;
 use crate::{Now, mutant};
 
 /// Interval at which the validators are asked.
@@ -42,7 +42,7 @@ impl Succession {
     /// Counts a validator's answer. Returns the record once more validators than may lie report it.
     pub(super) fn count(
         &mut self,
-        chain: &Chain,
+        chain: &TrackedChain,
         key: PublicKey,
         signed: SignedRecord,
     ) -> Option<SignedRecord> {

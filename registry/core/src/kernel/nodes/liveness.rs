@@ -21,7 +21,7 @@ use axolotl_common::{NodeId, registry_api::NodeState};
 use crate::{Now, types::reason::Reason};
 
 /// The verdict on every node, by label.
-pub type Verdicts = BTreeMap<NodeId, Verdict>;
+pub type Verdicts = BTreeMap<NodeId, LivenessVerdict>;
 
 /// What the runtime knows about a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum RuntimeFact {
 
 /// What is known about a node at one time.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct LivenessEvidence {
     /// Label of the key that superseded this node, if one did: then the node is gone.
     pub superseded: Option<NodeId>,
     /// What the runtime reports.
@@ -57,7 +57,7 @@ pub struct Facts {
 
 /// The judgement on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct LivenessVerdict {
     /// State of the node.
     pub state: NodeState,
     /// Reason for the state, unless the node reports in time.
@@ -67,8 +67,13 @@ pub struct Verdict {
 }
 
 /// Judges one node. A pure function of its arguments.
-pub fn judge(facts: &Facts, now: Now, unhealthy_after: Duration, peer_word: Duration) -> Verdict {
-    let verdict = |state, reason: Option<Reason>, deadline| Verdict {
+pub fn judge(
+    facts: &LivenessEvidence,
+    now: Now,
+    unhealthy_after: Duration,
+    peer_word: Duration,
+) -> LivenessVerdict {
+    let verdict = |state, reason: Option<Reason>, deadline| LivenessVerdict {
         state,
         reason,
         deadline,
@@ -133,8 +138,8 @@ mod tests {
         Now::from_secs(seconds)
     }
 
-    fn facts() -> Facts {
-        Facts {
+    fn facts() -> LivenessEvidence {
+        LivenessEvidence {
             superseded: None,
             runtime: RuntimeFact::Unmanaged,
             heard: Some(s(100)),
@@ -150,16 +155,16 @@ mod tests {
         let running = RuntimeFact::Running(s(100));
         let down = RuntimeFact::Down(Reason::Restarting);
         let stopped = RuntimeFact::Stopped(Reason::Stopped { how: Stop::ByHand });
-        let silent = Facts {
+        let silent = LivenessEvidence {
             heard: None,
             beat: false,
             ..facts()
         };
-        let with = |base: &Facts, runtime: &RuntimeFact| Facts {
+        let with = |base: &LivenessEvidence, runtime: &RuntimeFact| LivenessEvidence {
             runtime: runtime.clone(),
             ..base.clone()
         };
-        let reached = |at| Facts {
+        let reached = |at| LivenessEvidence {
             reached: Some(s(at)),
             ..facts()
         };
@@ -168,7 +173,7 @@ mod tests {
             (facts(), 114, NodeState::Healthy, Some(115)),
             (facts(), 115, NodeState::Failed, None),
             (
-                Facts {
+                LivenessEvidence {
                     syncing: true,
                     ..facts()
                 },
@@ -177,7 +182,7 @@ mod tests {
                 Some(115),
             ),
             (
-                Facts {
+                LivenessEvidence {
                     beat: false,
                     ..facts()
                 },
@@ -197,7 +202,7 @@ mod tests {
             (with(&facts(), &stopped), 101, NodeState::Healthy, Some(115)),
             (with(&facts(), &stopped), 115, NodeState::Stopped, None),
             (
-                Facts {
+                LivenessEvidence {
                     superseded: Some(NodeId::numbered(5)),
                     ..facts()
                 },
@@ -219,7 +224,7 @@ mod tests {
     #[test]
     fn a_verdict_only_changes_at_its_deadline() {
         for reached in [None, Some(s(112))] {
-            let facts = Facts { reached, ..facts() };
+            let facts = LivenessEvidence { reached, ..facts() };
             let mut last = judge(&facts, s(100), AFTER, WORD);
             for ms in 100_000..140_000u64 {
                 let now = Now::from_millis(ms);

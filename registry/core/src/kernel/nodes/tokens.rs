@@ -6,9 +6,9 @@ use axolotl_common::{PublicKey, tokens::TokenId};
 
 use crate::types::{
     call::CallError,
+    cluster_event::ClusterEvent,
     effect::Output,
-    occurrence::Occurrence,
-    refusal::Refusal,
+    refusal::CallRefusal,
     rights::{Grant, MAX_TOKENS, ValidatorToken},
     stored::Write,
 };
@@ -66,7 +66,7 @@ impl Tokens {
     pub(crate) fn rotate(&mut self, fresh: TokenId, out: &mut Output) {
         out.persist(Write::JoinToken(fresh.clone()));
         self.join_token = Some(fresh);
-        out.event(&Occurrence::JoinTokenReplaced);
+        out.event(&ClusterEvent::JoinTokenReplaced);
     }
 
     /// Issues a token for one validator, and drops those that expired.
@@ -89,10 +89,10 @@ impl Tokens {
             .count()
             >= MAX_TOKENS
         {
-            return Err(Refusal::TooManyTokens.into());
+            return Err(CallRefusal::TooManyTokens.into());
         }
         out.persist(Write::Token(token.clone()));
-        out.event(&Occurrence::TokenIssued {
+        out.event(&ClusterEvent::TokenIssued {
             id: token.id.clone(),
         });
         self.issued.insert(token.id.clone(), token);
@@ -102,10 +102,10 @@ impl Tokens {
     /// Revokes a validator token. A node that used it keeps its right.
     pub(crate) fn revoke(&mut self, id: &TokenId, out: &mut Output) -> Result<(), CallError> {
         if self.issued.remove(id).is_none() {
-            return Err(Refusal::NoSuchToken { id: id.clone() }.into());
+            return Err(CallRefusal::NoSuchToken { id: id.clone() }.into());
         }
         out.persist(Write::RevokeToken(id.clone()));
-        out.event(&Occurrence::TokenRevoked { id: id.clone() });
+        out.event(&ClusterEvent::TokenRevoked { id: id.clone() });
         Ok(())
     }
 }

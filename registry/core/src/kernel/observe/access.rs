@@ -3,16 +3,16 @@
 use axolotl_common::{PublicKey, owners::OwnerName};
 
 use crate::{
-    kernel::state::State,
+    kernel::state::KernelState,
     types::{
         node::{Leaving, NodeRecord},
-        refusal::Refusal,
+        refusal::CallRefusal,
         rights::Standing,
     },
 };
 
 /// Returns the owner, present or former, who endorsed a node or whose seat it last held.
-pub(crate) fn last_owner<'a>(state: &'a State, node: &PublicKey) -> Option<&'a OwnerName> {
+pub(crate) fn last_owner<'a>(state: &'a KernelState, node: &PublicKey) -> Option<&'a OwnerName> {
     let chain = state.membership.chain()?;
     let endorser = state
         .endorsements
@@ -24,7 +24,7 @@ pub(crate) fn last_owner<'a>(state: &'a State, node: &PublicKey) -> Option<&'a O
 }
 
 /// Whether a final record has revoked or barred a node, or removed its owner.
-pub(crate) fn is_expelled(state: &State, node: &PublicKey) -> bool {
+pub(crate) fn is_expelled(state: &KernelState, node: &PublicKey) -> bool {
     let is_out = state.membership.ownership().is_some_and(|owned| {
         state
             .membership
@@ -36,7 +36,7 @@ pub(crate) fn is_expelled(state: &State, node: &PublicKey) -> bool {
 }
 
 /// Whether a node is expelled, or was both revoked and removed here. No token admits it.
-pub(crate) fn is_barred(state: &State, node: &PublicKey) -> bool {
+pub(crate) fn is_barred(state: &KernelState, node: &PublicKey) -> bool {
     let is_marked = state.nodes.by_key(node).is_some_and(|node| {
         (node.record.standing, node.record.leaving) == (Standing::Revoked, Some(Leaving::Delete))
     });
@@ -47,11 +47,11 @@ pub(crate) fn is_barred(state: &State, node: &PublicKey) -> bool {
 ///
 /// # Errors
 /// When it is barred, or what admitted it is gone.
-pub fn check_access(state: &State, record: &NodeRecord) -> Result<(), Refusal> {
+pub fn check_access(state: &KernelState, record: &NodeRecord) -> Result<(), CallRefusal> {
     if is_barred(state, &record.public_key) {
-        Err(Refusal::Barred)
+        Err(CallRefusal::Barred)
     } else if state.has_lost_admission(record) {
-        Err(Refusal::JoinToken)
+        Err(CallRefusal::JoinToken)
     } else {
         Ok(())
     }

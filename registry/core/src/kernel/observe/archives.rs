@@ -4,11 +4,11 @@
 use axolotl_common::NodeId;
 
 use crate::kernel::{
-    planner::observed::{Candidate, Condition, Observed},
-    state::State,
+    planner::observed::{Candidate, Observed, ValidatorCondition},
+    state::KernelState,
 };
 
-fn is_archive(state: &State, label: &NodeId) -> bool {
+fn is_archive(state: &KernelState, label: &NodeId) -> bool {
     state
         .nodes
         .all()
@@ -22,7 +22,7 @@ fn is_archive(state: &State, label: &NodeId) -> bool {
 }
 
 /// Whether the replacement of this validator is to be an archive. A halted chain does not wait for a replay.
-pub(crate) fn is_inherited(state: &State, observed: &Observed, replaced: &NodeId) -> bool {
+pub(crate) fn is_inherited(state: &KernelState, observed: &Observed, replaced: &NodeId) -> bool {
     let voters = observed.seats.iter().filter(|seat| seat.condition.votes());
     let mut beats = voters.filter_map(|seat| {
         state
@@ -39,11 +39,11 @@ pub(crate) fn is_inherited(state: &State, observed: &Observed, replaced: &NodeId
 }
 
 /// Keeps ordinary standbys from the only vacant seat if that is an archive's, and an archive can be had.
-pub(crate) fn reserve_seat(state: &State, observed: &mut Observed) {
+pub(crate) fn reserve_seat(state: &KernelState, observed: &mut Observed) {
     let mut vacant = observed.seats.iter().filter(|seat| {
         matches!(
             seat.condition,
-            Condition::Failed { .. } | Condition::Leaving { .. }
+            ValidatorCondition::Failed { .. } | ValidatorCondition::Leaving { .. }
         )
     });
     let (Some(seat), None) = (vacant.next(), vacant.next()) else {

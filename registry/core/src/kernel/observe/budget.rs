@@ -2,13 +2,13 @@
 
 use axolotl_common::Member;
 
-use crate::kernel::{membership::disruption::Budget, state::State};
+use crate::kernel::{membership::disruption::Budget, state::KernelState};
 
 /// Fewest validators that a budget protects: of fewer, none can be missed, and a drain would never end.
 const LEAST_PROTECTED: usize = 4;
 
 /// Returns the budget that the engine should have.
-pub(crate) fn budget(state: &State) -> Budget {
+pub(crate) fn budget(state: &KernelState) -> Budget {
     let Some(chain) = state.membership.chain() else {
         return Budget::default();
     };

@@ -7,18 +7,18 @@ use crate::{
     kernel::{
         fleet::lifecycle::Managed,
         nodes::{Node, liveness::Verdicts},
-        planner::observed::{CAUGHT_UP_FOR, Candidate, Stage},
-        state::State,
+        planner::observed::{CAUGHT_UP_FOR, Candidate, CandidateStage},
+        state::KernelState,
     },
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         node::NodeRecord,
         reason::{Reason, Stop},
     },
 };
 
 /// Returns the nodes that do not vote and could.
-pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Candidate> {
+pub(crate) fn candidates(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<Candidate> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -68,12 +68,12 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
             zone: state.failure_domain(record),
             stage: if loops.is_some_and(|until| now < until) {
                 // Such a node would be replaced again at once.
-                Stage::Coming(Reason::CrashLoop)
+                CandidateStage::Coming(Reason::CrashLoop)
             } else if !state.speaks_with_validators(record) {
-                Stage::Coming(Reason::OtherProtocol)
+                CandidateStage::Coming(Reason::OtherProtocol)
             } else if is_overdue(state, node, now) {
                 // It may have failed together with the validator that it would replace.
-                Stage::Coming(Reason::Unheard)
+                CandidateStage::Coming(Reason::Unheard)
             } else {
                 stage(node, health)
             },
@@ -98,7 +98,7 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
                 number: managed.record.number,
                 member: None,
                 zone: managed.zone().cloned(),
-                stage: Stage::Coming(why),
+                stage: CandidateStage::Coming(why),
                 instance: Some((label.clone(), managed.record.origin)),
                 surplus_since: None,
             });
@@ -109,7 +109,7 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
 
 /// Whether a label is the name on the chain of a running validator. A store from an older backup may have given that validator another
 /// label, and the nodes refuse a record with both.
-fn is_namesake(state: &State, verdicts: &Verdicts, label: &NodeId, member: &Member) -> bool {
+fn is_namesake(state: &KernelState, verdicts: &Verdicts, label: &NodeId, member: &Member) -> bool {
     member.node_id == *label
         && state
             .nodes
@@ -119,29 +119,29 @@ fn is_namesake(state: &State, verdicts: &Verdicts, label: &NodeId, member: &Memb
 }
 
 /// Whether a node has missed a heartbeat.
-fn is_overdue(state: &State, node: &Node, now: Now) -> bool {
+fn is_overdue(state: &KernelState, node: &Node, now: Now) -> bool {
     let heard = node.live.heard.filter(|_| node.live.beat.is_some());
     heard.is_some_and(|at| !state.rules.is_news(at, now))
 }
 
 /// Whether a node of a compose file is in a crash loop, and has no seat: then it is not started again.
-pub(crate) fn is_given_up(state: &State, managed: &Managed) -> bool {
+pub(crate) fn is_given_up(state: &KernelState, managed: &Managed) -> bool {
     swapped_out(managed) && !state.is_member(&managed.record.label)
 }
 
 /// Whether the removal of a node's instance was ordered or is done, although the node may still run or come back with its machine. It
 /// gets no seat: nothing starts it again, and its data is to be removed.
-fn was_removed(state: &State, record: &NodeRecord) -> bool {
+fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
     let instance = record.instance.as_ref();
     instance.is_some_and(|instance| match state.fleet.managed().get(instance) {
         Some(managed) => managed.record.removing.is_some(),
-        None => state.claims.removed.contains(instance),
+        None => state.feature_requests.removed.contains(instance),
     })
 }
 
 /// Returns how many nodes that may be validators are alive or should be: those of the runtime that run or are
 /// started again, and others that report. Unfit validators do not count: they keep their seats until all successors run.
-pub(crate) fn living(state: &State, verdicts: &Verdicts) -> usize {
+pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
     let is_unfit = |node: &Node| {
         node.live
             .beat
@@ -174,20 +174,20 @@ pub(crate) fn living(state: &State, verdicts: &Verdicts) -> usize {
 
 /// Whether a node of a compose file is in a crash loop and another one has taken its seat.
 fn swapped_out(managed: &Managed) -> bool {
-    managed.record.origin == Origin::Given && managed.backoff.loops_until().is_some()
+    managed.record.origin == InstanceOrigin::Given && managed.backoff.loops_until().is_some()
 }
 
-pub(crate) fn stage(node: &Node, state: Option<NodeState>) -> Stage {
+pub(crate) fn stage(node: &Node, state: Option<NodeState>) -> CandidateStage {
     let Some((at, beat)) = node.live.beat.as_ref() else {
-        return Stage::Coming(Reason::NoHeartbeatYet);
+        return CandidateStage::Coming(Reason::NoHeartbeatYet);
     };
     match (state, node.live.caught_up_since) {
         (Some(NodeState::Healthy), Some(since)) if at.saturating_sub(since) >= CAUGHT_UP_FOR => {
-            Stage::Ready
+            CandidateStage::Ready
         }
-        (Some(NodeState::Healthy), Some(_)) => Stage::Coming(Reason::JustCaughtUp),
-        (Some(NodeState::Failed), _) => Stage::Coming(Reason::Restarting),
-        _ if beat.syncing => Stage::Coming(Reason::Syncing),
-        _ => Stage::Coming(Reason::Behind),
+        (Some(NodeState::Healthy), Some(_)) => CandidateStage::Coming(Reason::JustCaughtUp),
+        (Some(NodeState::Failed), _) => CandidateStage::Coming(Reason::Restarting),
+        _ if beat.syncing => CandidateStage::Coming(Reason::Syncing),
+        _ => CandidateStage::Coming(Reason::Behind),
     }
 }

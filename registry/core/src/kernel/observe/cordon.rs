@@ -3,23 +3,25 @@
 
 use crate::{
     kernel::{
-        claims::ZoneClaim,
+        feature_requests::CordonRequest,
         nodes::Node,
-        planner::observed::{Candidate, Condition, Cordon, Observed, Seat, Stage},
-        state::State,
+        planner::observed::{
+            Candidate, CandidateStage, Cordon, Observed, Seat, ValidatorCondition,
+        },
+        state::KernelState,
     },
     mutant,
     types::reason::Reason,
 };
 
 /// Returns the nodes whose absence is planned.
-pub(crate) fn excused(state: &State) -> impl Iterator<Item = &Node> {
+pub(crate) fn excused(state: &KernelState) -> impl Iterator<Item = &Node> {
     let nodes = state.nodes.all().values();
     nodes.filter(move |node| state.is_cordoned(&node.record.label))
 }
 
 /// Returns those of them that stand by for a seat.
-pub(crate) fn excused_spares(state: &State) -> impl Iterator<Item = &Node> {
+pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node> {
     excused(state).filter(move |node| {
         let record = &node.record;
         !record.observer
@@ -29,8 +31,8 @@ pub(crate) fn excused_spares(state: &State) -> impl Iterator<Item = &Node> {
 }
 
 /// Applies the cordon, if there is one.
-pub(super) fn apply(state: &State, observed: &mut Observed) {
-    let Some(claim) = &state.claims.cordon else {
+pub(super) fn apply(state: &KernelState, observed: &mut Observed) {
+    let Some(claim) = &state.feature_requests.cordon else {
         return;
     };
     excuse_seats(state, claim, observed);
@@ -52,17 +54,17 @@ pub(super) fn apply(state: &State, observed: &mut Observed) {
 }
 
 /// Whether switching a machine off or on explains a condition.
-fn is_absence(condition: &Condition) -> bool {
+fn is_absence(condition: &ValidatorCondition) -> bool {
     match condition {
-        Condition::Failed { why, votes, .. } => {
+        ValidatorCondition::Failed { why, votes, .. } => {
             !votes && !matches!(why, Reason::Vacant | Reason::RevokedByOwner)
         }
-        Condition::Waiting { why, .. } => *why == Reason::VotesMissing,
-        Condition::Live | Condition::Leaving { .. } => false,
+        ValidatorCondition::Waiting { why, .. } => *why == Reason::VotesMissing,
+        ValidatorCondition::Live | ValidatorCondition::Leaving { .. } => false,
     }
 }
 
-fn excuse_seats(state: &State, claim: &ZoneClaim, observed: &mut Observed) {
+fn excuse_seats(state: &KernelState, claim: &CordonRequest, observed: &mut Observed) {
     let left = observed
         .seats
         .iter()
@@ -80,7 +82,7 @@ fn excuse_seats(state: &State, claim: &ZoneClaim, observed: &mut Observed) {
         seat.zone.get_or_insert_with(|| claim.zone.clone());
         if keeps_seats && is_absence(&seat.condition) {
             seat.silence = None;
-            seat.condition = Condition::Waiting {
+            seat.condition = ValidatorCondition::Waiting {
                 why: Reason::Maintenance,
                 until: None,
             };
@@ -89,9 +91,9 @@ fn excuse_seats(state: &State, claim: &ZoneClaim, observed: &mut Observed) {
 }
 
 /// Leaves the zone's spares to failures only, as the last choice: a seat that may go is better than one that is gone.
-fn withhold_candidates(state: &State, claim: &ZoneClaim, observed: &mut Observed) {
+fn withhold_candidates(state: &KernelState, claim: &CordonRequest, observed: &mut Observed) {
     let has_failed = |seat: &Seat| {
-        seat.condition.is_lost() || matches!(seat.condition, Condition::Failed { .. })
+        seat.condition.is_lost() || matches!(seat.condition, ValidatorCondition::Failed { .. })
     };
     let heals = observed.recovering.is_some() || observed.seats.iter().any(has_failed);
     let is_inside = |one: &Candidate| match &one.zone {
@@ -99,16 +101,16 @@ fn withhold_candidates(state: &State, claim: &ZoneClaim, observed: &mut Observed
         None => state.is_cordoned(&one.label),
     };
     observed.candidates.retain_mut(|one| {
-        if !is_inside(one) || (heals && one.stage == Stage::Ready) {
+        if !is_inside(one) || (heals && one.stage == CandidateStage::Ready) {
             return true;
         }
-        if one.stage == Stage::Ready {
-            one.stage = Stage::Coming(Reason::Maintenance);
+        if one.stage == CandidateStage::Ready {
+            one.stage = CandidateStage::Coming(Reason::Maintenance);
         }
         // The runtime had no other place for a new node. Unless that one counts, more and more are added.
         one.instance.is_some() && !state.is_cordoned(&one.label)
     });
     observed
         .candidates
-        .sort_by_key(|one| (one.stage != Stage::Ready, is_inside(one)));
+        .sort_by_key(|one| (one.stage != CandidateStage::Ready, is_inside(one)));
 }

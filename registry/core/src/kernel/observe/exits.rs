@@ -8,14 +8,14 @@ use axolotl_common::Member;
 use crate::{
     Now,
     kernel::{
-        planner::observed::{Condition, Seat},
-        state::State,
+        planner::observed::{Seat, ValidatorCondition},
+        state::KernelState,
     },
     mutant,
 };
 
 /// Returns whether so many validators were stopped on purpose that the others are no quorum, on a chain with `exitVetoMs`.
-pub(super) fn are_proven(state: &State, now: Now) -> bool {
+pub(super) fn are_proven(state: &KernelState, now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
@@ -45,19 +45,18 @@ pub(super) fn are_proven(state: &State, now: Now) -> bool {
 
 /// Returns whether validators that are being restarted would complete a quorum. Their peers have seen them exit, so on a chain with
 /// `exitVetoMs` the veto no longer gives them the time; each has `unhealthy_after`.
-pub(super) fn awaits_restarts(state: &State, seats: &[Seat], now: Now) -> bool {
+pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
     let is_restarting = |seat: &&Seat| {
-        let is_awaited =
-            matches!(seat.condition, Condition::Waiting { until: Some(until), .. } if now < until);
+        let is_awaited = matches!(seat.condition, ValidatorCondition::Waiting { until: Some(until), .. } if now < until);
         is_awaited && seat.running.is_some()
     };
     let restarting = seats.iter().filter(is_restarting).count();
     let live = seats
         .iter()
-        .filter(|seat| seat.condition == Condition::Live);
+        .filter(|seat| seat.condition == ValidatorCondition::Live);
     chain.document.axolotl().timing.exit_veto_ms.is_some()
         && restarting > 0
         && restarting + live.count() >= chain.validators.quorum()

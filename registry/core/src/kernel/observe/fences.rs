@@ -5,15 +5,15 @@ use axolotl_common::{Member, NodeId};
 use crate::{
     Now,
     kernel::{
-        frontier, membership::chain::ChainReport, planner::permits::Brake, recovery::Recovery,
-        state::State,
+        frontier, membership::chain::ChainReport, planner::permits::Inhibitor, recovery::Recovery,
+        state::KernelState,
     },
     mutant,
     types::reason::Fence,
 };
 
 /// Returns the heads and epochs of nodes that report in time.
-pub(crate) fn reports(state: &State, now: Now) -> Vec<ChainReport> {
+pub(crate) fn reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
     let in_time = |at: &Now| now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
     state
         .nodes
@@ -32,7 +32,7 @@ pub(crate) fn reports(state: &State, now: Now) -> Vec<ChainReport> {
 }
 
 /// Returns a reason when this store is older than the chain: then the members must not be changed.
-pub(crate) fn outdated(state: &State, now: Now) -> Option<Fence> {
+pub(crate) fn outdated(state: &KernelState, now: Now) -> Option<Fence> {
     let chain = state.membership.chain()?;
     let reported = chain.is_outdated(&reports(state, now))?;
     Some(Fence::OldStore { reported })
@@ -40,7 +40,7 @@ pub(crate) fn outdated(state: &State, now: Now) -> Option<Fence> {
 
 /// Returns a reason to create no node when too few validators have called this process. On a copy of the store all
 /// nodes on record seem to be gone: they run elsewhere, and call the registry that they know.
-pub(crate) fn no_contact(state: &State) -> Option<Brake> {
+pub(crate) fn no_contact(state: &KernelState) -> Option<Inhibitor> {
     let set = &state.membership.chain()?.validators;
     let has_called = |member: &&Member| {
         let node = state.nodes.by_key(&member.public_key);
@@ -52,12 +52,12 @@ pub(crate) fn no_contact(state: &State) -> Option<Brake> {
         Some(_) => 1,
         None => set.rule().byzantine_faults(set.len()) + 1,
     };
-    (have < needed).then_some(Brake::Contact { have, needed })
+    (have < needed).then_some(Inhibitor::Contact { have, needed })
 }
 
 /// Returns why the registry must not act on nodes or validators, if so: its archive contradicts the site, its store is older than the
 /// chain, the validators refuse it, or another registry may hold the lease.
-pub(crate) fn fence(state: &State, recovery: &Recovery, now: Now) -> Option<Fence> {
+pub(crate) fn fence(state: &KernelState, recovery: &Recovery, now: Now) -> Option<Fence> {
     let refused = || recovery.refused(&state.membership.chain()?.validators);
     frontier::fence(state, now)
         .or_else(|| outdated(state, now))
@@ -66,7 +66,7 @@ pub(crate) fn fence(state: &State, recovery: &Recovery, now: Now) -> Option<Fenc
 }
 
 /// Returns the sign of an existing chain, if this store has no genesis: then it must not form one.
-pub(crate) fn other_chain(state: &State) -> Option<Fence> {
+pub(crate) fn other_chain(state: &KernelState) -> Option<Fence> {
     if state.membership.chain().is_some() {
         return None;
     }
@@ -85,7 +85,7 @@ pub(crate) fn other_chain(state: &State) -> Option<Fence> {
 }
 
 /// Whether a genesis may be formed: the runtime was listed, and nothing points to an existing chain.
-pub(crate) fn may_form(state: &State) -> bool {
+pub(crate) fn may_form(state: &KernelState) -> bool {
     state.membership.chain().is_none()
         && state.fleet.orphans().is_some()
         && other_chain(state).is_none()
@@ -93,7 +93,7 @@ pub(crate) fn may_form(state: &State) -> bool {
 
 /// Whether the removal of a managed node may start or go on. It is irrevocable, so it never starts for a node that has a seat, or
 /// gets one by a record or by the draft of a recovery: these may be newer than the plan.
-pub(crate) fn may_remove(state: &State, recovery: &Recovery, label: &NodeId) -> bool {
+pub(crate) fn may_remove(state: &KernelState, recovery: &Recovery, label: &NodeId) -> bool {
     let managed = state.fleet.managed().get(label);
     let node = state.nodes.node_run_by(label);
     let is_seated = state.is_member(label)
@@ -104,8 +104,8 @@ pub(crate) fn may_remove(state: &State, recovery: &Recovery, label: &NodeId) -> 
 }
 
 /// Whether every validator runs on this machine, so that its local lease excludes any other registry.
-pub(crate) fn runs_all_validators(state: &State) -> bool {
-    let State {
+pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
+    let KernelState {
         membership,
         nodes,
         fleet,

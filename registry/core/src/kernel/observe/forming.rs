@@ -8,13 +8,13 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::fences;
 use crate::{
-    kernel::{nodes::Node, state::State},
+    kernel::{nodes::Node, state::KernelState},
     types::{node::NodeRecord, rights::Standing, text::names},
 };
 
 /// Returns the nodes that may become validators of the genesis: registered, approved, no observers, and not
 /// superseded by another key. The node that claims to lead comes first, then the others by number.
-pub(crate) fn candidates(state: &State) -> Vec<&NodeRecord> {
+pub(crate) fn candidates(state: &KernelState) -> Vec<&NodeRecord> {
     let mut candidates: Vec<&NodeRecord> = state
         .nodes
         .all()
@@ -30,7 +30,7 @@ pub(crate) fn candidates(state: &State) -> Vec<&NodeRecord> {
 
 /// Returns the validators of the genesis once enough nodes have registered; `None` when the genesis is formed
 /// already or may not be formed.
-pub(crate) fn validators(state: &State) -> Option<Vec<Member>> {
+pub(crate) fn validators(state: &KernelState) -> Option<Vec<Member>> {
     if !fences::may_form(state) {
         return None;
     }
@@ -48,7 +48,7 @@ pub(crate) fn validators(state: &State) -> Option<Vec<Member>> {
 }
 
 /// Returns how many nodes are missing for the genesis.
-pub(crate) fn waiting_for(state: &State) -> usize {
+pub(crate) fn waiting_for(state: &KernelState) -> usize {
     if state.membership.chain().is_some() {
         return 0;
     }
@@ -60,7 +60,7 @@ pub(crate) fn waiting_for(state: &State) -> usize {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Forming {
+pub enum GenesisWait {
     /// Nodes have not registered yet.
     NodesAwaited {
         /// Nodes that have registered.
@@ -81,7 +81,7 @@ pub enum Forming {
     },
 }
 
-impl fmt::Display for Forming {
+impl fmt::Display for GenesisWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NodesAwaited {
@@ -117,16 +117,16 @@ impl fmt::Display for Forming {
 }
 
 /// Returns what the genesis waits for; `None` once it is formed.
-pub(crate) fn awaited(state: &State) -> Option<Forming> {
+pub(crate) fn awaited(state: &KernelState) -> Option<GenesisWait> {
     if state.membership.chain().is_some() {
         return None;
     }
     if let Some(genesis) = state.membership.foreign() {
-        return Some(Forming::ChainExists { genesis });
+        return Some(GenesisWait::ChainExists { genesis });
     }
     let labels = state.fleet.managed().keys();
     let started = labels.filter(|label| state.nodes.node_run_by(label).is_none());
-    Some(Forming::NodesAwaited {
+    Some(GenesisWait::NodesAwaited {
         registered: candidates(state).len(),
         wanted: state.genesis_size(),
         missing: waiting_for(state),
@@ -136,7 +136,7 @@ pub(crate) fn awaited(state: &State) -> Option<Forming> {
 }
 
 /// Returns the nodes that could become validators once an operator approved them.
-pub(crate) fn unapproved(state: &State, is_ready: impl Fn(&Node) -> bool) -> Vec<NodeId> {
+pub(crate) fn unapproved(state: &KernelState, is_ready: impl Fn(&Node) -> bool) -> Vec<NodeId> {
     // An operator's approval gives no owned seat.
     if state.membership.ownership().is_some() || !state.founders.is_empty() {
         return Vec::new();

@@ -11,13 +11,13 @@ use crate::{
     Now,
     kernel::{
         nodes::liveness::Verdicts,
-        planner::observed::{Candidate, NodeOwners, Stage},
-        state::State,
+        planner::observed::{Candidate, CandidateStage, NodeOwners},
+        state::KernelState,
     },
 };
 
 /// Returns the owner whose seat a node holds, or who has endorsed it. That may be one whom the pending record adds.
-pub(crate) fn owner_of<'a>(state: &'a State, node: &Member) -> Option<&'a OwnerName> {
+pub(crate) fn owner_of<'a>(state: &'a KernelState, node: &Member) -> Option<&'a OwnerName> {
     let chain = state.membership.chain()?;
     if let Some(seat) = chain.validators.seat(&node.public_key) {
         return Some(&seat.owner);
@@ -28,7 +28,7 @@ pub(crate) fn owner_of<'a>(state: &'a State, node: &Member) -> Option<&'a OwnerN
 }
 
 /// Whether the owner of a validator's seat has revoked it.
-pub(crate) fn is_revoked(state: &State, validator: &Member) -> bool {
+pub(crate) fn is_revoked(state: &KernelState, validator: &Member) -> bool {
     let owner = state.membership.chain().and_then(|chain| {
         let set = &chain.validators;
         set.ownership()?
@@ -38,7 +38,7 @@ pub(crate) fn is_revoked(state: &State, validator: &Member) -> bool {
 }
 
 /// Returns the owners as the planner sees them; `None` on a chain without owners.
-pub(crate) fn observed(state: &State, candidates: &[Candidate]) -> Option<NodeOwners> {
+pub(crate) fn observed(state: &KernelState, candidates: &[Candidate]) -> Option<NodeOwners> {
     let chain = state.membership.chain()?;
     let ownership = chain.validators.ownership()?;
     let seats = chain.validators.members().iter().zip(&ownership.seats);
@@ -73,14 +73,14 @@ pub(crate) fn observed(state: &State, candidates: &[Candidate]) -> Option<NodeOw
 }
 
 /// Returns the owners as `/status` shows them.
-pub(crate) fn shown(state: &State, verdicts: &Verdicts, now: Now) -> Vec<OwnerStatus> {
+pub(crate) fn shown(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<OwnerStatus> {
     let Some(ownership) = state.membership.ownership() else {
         return Vec::new();
     };
     let candidates = candidates::candidates(state, verdicts, now);
     let ready = candidates
         .iter()
-        .filter(|spare| spare.stage == Stage::Ready);
+        .filter(|spare| spare.stage == CandidateStage::Ready);
     let endorsers = ready.filter_map(|spare| {
         state
             .endorsements

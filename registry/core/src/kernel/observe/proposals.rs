@@ -9,16 +9,19 @@ use super::{roster::Roster, rule_changes};
 use crate::{
     Now,
     kernel::{
-        membership::proposals::{Fate, Proposal},
+        membership::proposals::{ProposalOutcome, TrackedProposal},
         nodes::Node,
         planner::observed::Observed,
-        state::State,
+        state::KernelState,
     },
-    types::{plan::SeatChange, refusal::Refusal},
+    types::{plan::SeatChange, refusal::CallRefusal},
 };
 
 /// Returns the trusted nodes at the head of the chain, which get every change within moments.
-pub(crate) fn followers(state: &State, now: Now) -> impl Iterator<Item = (&Node, &Heartbeat)> {
+pub(crate) fn followers(
+    state: &KernelState,
+    now: Now,
+) -> impl Iterator<Item = (&Node, &Heartbeat)> {
     state.nodes.all().values().filter_map(move |node| {
         let (at, beat) = node.live.beat.as_ref()?;
         let follows = state.rules.is_news(*at, now)
@@ -31,7 +34,7 @@ pub(crate) fn followers(state: &State, now: Now) -> impl Iterator<Item = (&Node,
 }
 
 /// Returns those of them that lack the epoch in force or the open proposal, or hold a withdrawn one.
-pub(crate) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
+pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -46,18 +49,18 @@ pub(crate) fn lagging(state: &State, now: Now) -> Vec<NodeId> {
 }
 
 /// Whether a proposal was superseded, and a block could still carry it.
-pub(crate) fn is_withdrawing(proposal: &Proposal<'_>, head: Height) -> bool {
-    proposal.fate == Fate::Superseded
+pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bool {
+    proposal.fate == ProposalOutcome::Superseded
         && *proposal.motion != Motion::WITHDRAWAL
         && proposal.signed.record.expiry_height > Some(head)
 }
 
 /// Returns the change that is to be signed because the newest proposal came to nothing, or why that is not possible now.
 pub(crate) fn follow_up(
-    state: &State,
+    state: &KernelState,
     observed: &Observed,
     now: Now,
-) -> Option<Result<SeatChange, Refusal>> {
+) -> Option<Result<SeatChange, CallRefusal>> {
     let chain = state
         .membership
         .chain()
@@ -66,27 +69,33 @@ pub(crate) fn follow_up(
     let params = |change| SeatChange::Params { change };
     let change = match (newest.fate, newest.motion) {
         // Those that it superseded must not return.
-        (Fate::Expired, _)
+        (ProposalOutcome::Expired, _)
             if chain
                 .proposals()
                 .any(|earlier| is_withdrawing(&earlier, state.head(now))) =>
         {
             params(ParamsChange::Withdraw)
         }
-        (Fate::Displaced(_), _) if newest.signed.record.expiry_height <= Some(state.head(now)) => {
+        (ProposalOutcome::Displaced(_), _)
+            if newest.signed.record.expiry_height <= Some(state.head(now)) =>
+        {
             return None;
         }
         // The withdrawal came too late.
-        (Fate::Displaced(carried), Motion::Params(ParamsChange::Withdraw)) => match carried.kind {
-            RecordKind::Params(ParamsChange::Set(_)) => params(state.params(chain).cancellation()),
-            RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
-                change: ForkChange::Cancel,
-            },
-            _ => return None,
-        },
-        (Fate::Displaced(_), Motion::Params(change)) => params(change.clone()),
-        (Fate::Displaced(_), &Motion::Fork(change)) => SeatChange::Fork { change },
-        (Fate::Displaced(_), Motion::Owners { .. }) => {
+        (ProposalOutcome::Displaced(carried), Motion::Params(ParamsChange::Withdraw)) => {
+            match carried.kind {
+                RecordKind::Params(ParamsChange::Set(_)) => {
+                    params(state.params(chain).cancellation())
+                }
+                RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
+                    change: ForkChange::Cancel,
+                },
+                _ => return None,
+            }
+        }
+        (ProposalOutcome::Displaced(_), Motion::Params(change)) => params(change.clone()),
+        (ProposalOutcome::Displaced(_), &Motion::Fork(change)) => SeatChange::Fork { change },
+        (ProposalOutcome::Displaced(_), Motion::Owners { .. }) => {
             let again = Roster {
                 state,
                 chain,

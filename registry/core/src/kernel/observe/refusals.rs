@@ -5,10 +5,10 @@
 
 use axolotl_common::registry_api::Notice;
 
-use crate::{kernel::state::State, mutant};
+use crate::{kernel::state::KernelState, mutant};
 
 /// Returns why one more node would not start either.
-pub(crate) fn of_new_nodes(state: &State) -> Option<&Notice> {
+pub(crate) fn of_new_nodes(state: &KernelState) -> Option<&Notice> {
     let managed = state.fleet.managed().iter();
     let mut new = managed.filter(|(label, managed)| {
         !managed.record.observer
@@ -23,7 +23,7 @@ pub(crate) fn of_new_nodes(state: &State) -> Option<&Notice> {
 }
 
 /// Returns the refusal that an operator should see. A machine under maintenance is expected to refuse.
-pub(crate) fn shown(state: &State) -> Option<&Notice> {
+pub(crate) fn shown(state: &KernelState) -> Option<&Notice> {
     let mut managed = state.fleet.managed().values().filter(|managed| {
         managed.refusal().is_some()
             && state

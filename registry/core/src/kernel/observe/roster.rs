@@ -13,11 +13,11 @@ use axolotl_common::{
 use super::{access, rule_changes::lacking};
 use crate::{
     kernel::{
-        membership::{chain::Chain, proposals::Proposal},
-        planner::observed::{Observed, Stage},
-        state::State,
+        membership::{chain::TrackedChain, proposals::TrackedProposal},
+        planner::observed::{CandidateStage, Observed},
+        state::KernelState,
     },
-    types::{owner_refusal::OwnerRefusal, refusal::Refusal},
+    types::{owner_refusal::OwnerRefusal, refusal::CallRefusal},
 };
 
 /// Returns the shares and the fault model that a change asks for.
@@ -110,8 +110,8 @@ fn resize(
 
 /// Builds the members and the ownership of a proposal from the cluster as it is now.
 pub(crate) struct Roster<'a> {
-    pub(crate) state: &'a State,
-    pub(crate) chain: &'a Chain,
+    pub(crate) state: &'a KernelState,
+    pub(crate) chain: &'a TrackedChain,
     pub(crate) observed: &'a Observed,
 }
 
@@ -137,7 +137,10 @@ impl Roster<'_> {
     }
 
     /// Repeats a proposal that another record has voided.
-    pub(crate) fn again(&self, voided: &Proposal<'_>) -> Result<(Vec<Member>, Ownership), Refusal> {
+    pub(crate) fn again(
+        &self,
+        voided: &TrackedProposal<'_>,
+    ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
         let proposed = voided
             .signed
             .record
@@ -163,7 +166,7 @@ impl Roster<'_> {
         old: &Ownership,
         shares: &[Share],
         fault_model: Option<FaultModel>,
-    ) -> Result<(Vec<Member>, Ownership), Refusal> {
+    ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
         if old.charter.is_none() && fault_model.is_some() {
             self.check_releases()?;
         }
@@ -185,7 +188,7 @@ impl Roster<'_> {
             self.state.rules.max_nodes,
         );
         if target != old.seats.len() && !(min..=max).contains(&target) {
-            return Err(Refusal::Limits { target, min, max });
+            return Err(CallRefusal::Limits { target, min, max });
         }
 
         let mut next = Ownership {
@@ -254,7 +257,7 @@ impl Roster<'_> {
                 .observed
                 .candidates
                 .iter()
-                .filter(|spare| spare.stage == Stage::Ready);
+                .filter(|spare| spare.stage == CandidateStage::Ready);
             let spare = ready
                 .filter_map(|spare| spare.member.as_ref())
                 .find(|spare| {

@@ -8,8 +8,8 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::{membership::chain::Chain, state::State},
-    types::{plan::SeatChange, refusal::Refusal},
+    kernel::{membership::chain::TrackedChain, state::KernelState},
+    types::{plan::SeatChange, refusal::CallRefusal},
 };
 
 /// Fewest blocks from the head to a height that a record names. A record is in one of the next blocks; a busy chain has
@@ -17,9 +17,9 @@ use crate::{
 const NOTICE_BLOCKS: u64 = 10;
 
 /// Checks that the forks or parameters of the chain may be changed like this.
-pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), Refusal> {
+pub(crate) fn check(state: &KernelState, change: &SeatChange, now: Now) -> Result<(), CallRefusal> {
     let Some(chain) = state.membership.chain() else {
-        return Err(Refusal::StillForming);
+        return Err(CallRefusal::StillForming);
     };
     let head = state.head(now);
     match change {
@@ -30,32 +30,32 @@ pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), 
 }
 
 fn check_forks(
-    state: &State,
-    chain: &Chain,
+    state: &KernelState,
+    chain: &TrackedChain,
     change: ForkChange,
     head: Height,
-) -> Result<(), Refusal> {
+) -> Result<(), CallRefusal> {
     if let ForkChange::Activate(ForkActivation { fork, height }) = change {
         let nodes = lacking(state, chain, |versions| versions.fork < fork);
         if !nodes.is_empty() {
-            return Err(Refusal::ForkUnknown { fork, nodes });
+            return Err(CallRefusal::ForkUnknown { fork, nodes });
         }
         if let Some(earliest) = too_soon(height, head) {
-            return Err(Refusal::ForkTooSoon { height, earliest });
+            return Err(CallRefusal::ForkTooSoon { height, earliest });
         }
     }
     let of_genesis = Fork::of_genesis(&chain.document);
     let changed = chain.forks.with(change, head.next(), of_genesis);
-    changed.map_err(|fault| Refusal::ForkRefused { fault })?;
+    changed.map_err(|fault| CallRefusal::ForkRefused { fault })?;
     Ok(())
 }
 
 fn check_params(
-    state: &State,
-    chain: &Chain,
+    state: &KernelState,
+    chain: &TrackedChain,
     change: &ParamsChange,
     now: Now,
-) -> Result<(), Refusal> {
+) -> Result<(), CallRefusal> {
     let head = state.head(now);
     // A withdrawal may be about a fork, on validators that know no parameter records.
     let withdraws_fork = *change == ParamsChange::Withdraw
@@ -80,13 +80,13 @@ fn check_params(
         nodes.extend(others.map(|node| node.record.label.clone()));
     }
     if !nodes.is_empty() && (withdraws_fork || change.request().is_some()) {
-        return Err(Refusal::ParamsUnknown { nodes });
+        return Err(CallRefusal::ParamsUnknown { nodes });
     }
     if let Some(request) = change.request() {
         if let Some(height) = request.height
             && let Some(earliest) = too_soon(height, head)
         {
-            return Err(Refusal::ParamsTooSoon { height, earliest });
+            return Err(CallRefusal::ParamsTooSoon { height, earliest });
         }
         // A record expires at its height. Validators without charters would then return to the one that it replaces.
         let replaced = chain
@@ -98,12 +98,12 @@ fn check_params(
             .filter(|(height, earliest)| height < earliest)
             && !lacking(state, chain, |versions| !versions.charter).is_empty()
         {
-            return Err(Refusal::ParamsTooSoon { height, earliest });
+            return Err(CallRefusal::ParamsTooSoon { height, earliest });
         }
         if change.replaces_administrators(&state.params(chain).at(head.next()))
             && !chain.is_governed()
         {
-            return Err(Refusal::ParamsRefused {
+            return Err(CallRefusal::ParamsRefused {
                 fault: ParamsFault::PermissionsOn,
             });
         }
@@ -112,14 +112,14 @@ fn check_params(
         state
             .params(chain)
             .with(change, head.next(), &FixedParams::from(&chain.document));
-    changed.map_err(|fault| Refusal::ParamsRefused { fault })?;
+    changed.map_err(|fault| CallRefusal::ParamsRefused { fault })?;
     Ok(())
 }
 
 /// Returns the validators whose release is too old, or unknown.
 pub(crate) fn lacking(
-    state: &State,
-    chain: &Chain,
+    state: &KernelState,
+    chain: &TrackedChain,
     is_old: impl Fn(&Versions) -> bool,
 ) -> Vec<NodeId> {
     let members = chain.validators.occupants();

@@ -26,10 +26,10 @@ use crate::{
         fleet::lifecycle::Managed,
         nodes::{
             Node,
-            liveness::{Facts, RuntimeFact, Verdict, Verdicts, judge},
+            liveness::{LivenessEvidence, LivenessVerdict, RuntimeFact, Verdicts, judge},
         },
-        planner::observed::{Condition, Seat},
-        state::State,
+        planner::observed::{Seat, ValidatorCondition},
+        state::KernelState,
     },
     types::reason::Reason,
 };
@@ -37,7 +37,7 @@ use crate::{
 /// Returns a member with its condition; `reached` is when a peer last reported that it reaches the
 /// member.
 pub(crate) fn seat(
-    state: &State,
+    state: &KernelState,
     member: &Member,
     verdicts: &Verdicts,
     reached: Option<Now>,
@@ -51,7 +51,7 @@ pub(crate) fn seat(
     let silence = state.conduct.silences().get(&member.public_key).cloned();
     let chain = state.membership.chain();
     let mut condition = condition(state, node, managed, verdict, now);
-    let failed = |why, votes| Condition::Failed {
+    let failed = |why, votes| ValidatorCondition::Failed {
         why,
         since: Now::ZERO,
         votes,
@@ -86,8 +86,8 @@ pub(crate) fn seat(
 }
 
 /// Whether a member that an adopted or restored store has never heard from counts as failed. It may have died before the take-over.
-fn is_gone(state: &State, member: &Member, reached: Option<Now>, now: Now) -> bool {
-    let facts = Facts {
+fn is_gone(state: &KernelState, member: &Member, reached: Option<Now>, now: Now) -> bool {
+    let facts = LivenessEvidence {
         superseded: None,
         runtime: RuntimeFact::Unmanaged,
         heard: None,
@@ -105,19 +105,19 @@ fn is_gone(state: &State, member: &Member, reached: Option<Now>, now: Now) -> bo
 }
 
 fn condition(
-    state: &State,
+    state: &KernelState,
     node: Option<&Node>,
     managed: Option<&Managed>,
-    verdict: Option<&Verdict>,
+    verdict: Option<&LivenessVerdict>,
     now: Now,
-) -> Condition {
+) -> ValidatorCondition {
     let (Some(node), Some(verdict)) = (node, verdict) else {
         let why = Reason::Unregistered;
-        return Condition::Waiting { why, until: None };
+        return ValidatorCondition::Waiting { why, until: None };
     };
     // Only a node that reports in time has no reason.
     let why = verdict.reason.clone().unwrap_or(Reason::NotVotingYet);
-    let failed = |why, since: Now, votes: bool| Condition::Failed { why, since, votes };
+    let failed = |why, since: Now, votes: bool| ValidatorCondition::Failed { why, since, votes };
     let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
     let heard = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
     let votes = match verdict.state {
@@ -148,11 +148,12 @@ fn condition(
         return failed(Reason::DataLost, Now::ZERO, votes);
     }
     if node.record.leaving.is_some() {
-        return Condition::Leaving { votes };
+        return ValidatorCondition::Leaving { votes };
     }
-    let excused = managed.and_then(|managed| state.claims.excused_until(&managed.record.label));
+    let excused =
+        managed.and_then(|managed| state.feature_requests.excused_until(&managed.record.label));
     if let Some(until) = excused.filter(|until| now < *until && !votes) {
-        return Condition::Waiting {
+        return ValidatorCondition::Waiting {
             why: Reason::Upgrading,
             until: Some(until),
         };
@@ -162,9 +163,9 @@ fn condition(
         let since = managed.map_or(Now::ZERO, Managed::ended_at);
         return failed(Reason::CrashLoop, since, votes);
     }
-    let waiting = |why, until| Condition::Waiting { why, until };
+    let waiting = |why, until| ValidatorCondition::Waiting { why, until };
     match verdict.state {
-        _ if votes => Condition::Live,
+        _ if votes => ValidatorCondition::Live,
         NodeState::Healthy if silent => waiting(Reason::VotesMissing, None),
         NodeState::Healthy => waiting(Reason::NotVotingYet, None),
         NodeState::Syncing => waiting(Reason::Syncing, None),

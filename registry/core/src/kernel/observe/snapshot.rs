@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use axolotl_common::{NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, brakes,
+    archives,
     candidates::{self, stage},
-    cordon, exits, forming, owners, places, proposals, seats,
+    cordon, exits, forming, inhibitors, observed_instances, owners, proposals, seats,
 };
 use crate::{
     Now,
@@ -15,12 +15,15 @@ use crate::{
         fleet::lifecycle::Managed,
         frontier,
         planner::{
-            desired::{Desired, Wish},
-            observed::{Condition, Forming, Observed, PendingChange, Place, Seat, Stage},
+            desired::{Desired, DesiredState},
+            observed::{
+                CandidateStage, GenesisFormation, Observed, ObservedInstance, PendingChange, Seat,
+                ValidatorCondition,
+            },
             placement::{self, order},
         },
-        recovery::{Facts, Seen},
-        state::State,
+        recovery::{ClusterView, NodeView},
+        state::KernelState,
     },
     types::{
         node::Leaving,
@@ -30,21 +33,21 @@ use crate::{
 };
 
 /// Returns the desired state.
-pub(crate) fn desired(state: &State) -> Desired {
+pub(crate) fn desired(state: &KernelState) -> Desired {
     let wish = |managed: &Managed| {
         let node = state.nodes.node_run_by(&managed.record.label);
         let leaving = node.and_then(|node| node.record.leaving);
         let votes =
             node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
         match (managed.record.removing, managed.record.stopped) {
-            (Some(why), _) => Wish::Removed(why),
+            (Some(why), _) => DesiredState::Removed(why),
             (None, _) if leaving == Some(Leaving::Delete) && !votes => {
-                Wish::Removed(Removal::Deleted)
+                DesiredState::Removed(Removal::Deleted)
             }
-            (None, Some(Stop::Drained)) => Wish::Drained,
-            (None, Some(_)) if leaving == Some(Leaving::Drain) => Wish::Drained,
-            (None, Some(stop)) => Wish::Stopped(stop),
-            (None, None) => Wish::Run,
+            (None, Some(Stop::Drained)) => DesiredState::Drained,
+            (None, Some(_)) if leaving == Some(Leaving::Drain) => DesiredState::Drained,
+            (None, Some(stop)) => DesiredState::Stopped(stop),
+            (None, None) => DesiredState::Run,
         }
     };
     let nodes = state.fleet.managed().iter();
@@ -56,7 +59,7 @@ pub(crate) fn desired(state: &State) -> Desired {
 }
 
 /// Returns the observed state. `fence` is the reason why the registry must not act, if there is one.
-pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed {
+pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Observed {
     let verdicts = state.verdicts(now);
     let reached = state.reached(now);
     let chain = state.membership.chain();
@@ -78,7 +81,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         .filter(|(_, node)| node.record.archive);
     let mut observed = Observed {
         runs_nodes: state.fleet.runs_nodes(),
-        brakes: brakes::brakes(state, fence, now),
+        inhibitors: inhibitors::inhibitors(state, fence, now),
         forming: chain.is_none().then(|| forming(state)),
         quorum: rule,
         seats,
@@ -102,17 +105,22 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
             .fleet
             .managed()
             .values()
-            .map(|m| places::place(state, m, &verdicts, now))
+            .map(|m| observed_instances::place(state, m, &verdicts, now))
             .collect(),
         unapproved: forming::unapproved(state, |node| {
             let verdict = verdicts.get(&node.record.label);
-            chain.is_some() && stage(node, verdict.map(|verdict| verdict.state)) == Stage::Ready
+            chain.is_some()
+                && stage(node, verdict.map(|verdict| verdict.state)) == CandidateStage::Ready
         }),
-        dismissed: places::dismissed(state, &verdicts),
+        dismissed: observed_instances::dismissed(state, &verdicts),
         serving: Vec::new(),
         living: candidates::living(state, &verdicts),
         archives: archives.map(|(label, _)| label.clone()).collect(),
-        restarting: state.claims.excused.clone().map(|(instance, _)| instance),
+        restarting: state
+            .feature_requests
+            .excused
+            .clone()
+            .map(|(instance, _)| instance),
         rules: state.rules.clone(),
 
         silent: None,
@@ -126,17 +134,17 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
 }
 
 /// Returns the cluster as a recovery sees it; `None` before the genesis.
-pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen<'_>> {
+pub(crate) fn seen(state: &KernelState, now: Now, fence: Option<Fence>) -> Option<ClusterView<'_>> {
     seen_with(state, &observe(state, now, None), now, fence)
 }
 
 /// As [`seen`], from a state that was observed already.
 pub(crate) fn seen_with<'a>(
-    state: &'a State,
+    state: &'a KernelState,
     observed: &Observed,
     now: Now,
     fence: Option<Fence>,
-) -> Option<Seen<'a>> {
+) -> Option<ClusterView<'a>> {
     let chain = state.membership.chain()?;
     let fence = if state.fleet.is_shut_down() {
         Some(Fence::ShuttingDown)
@@ -157,7 +165,7 @@ pub(crate) fn seen_with<'a>(
         let health = verdicts.get(label).map(|verdict| verdict.state);
         let candidate = candidate(label);
         let heard = |at: Now| state.rules.is_news(at, now);
-        let facts = Facts {
+        let facts = NodeView {
             member: node.record.as_member(),
             stream: node.live.stream,
             // A node that has just registered has not reported yet whether it can answer for its votes.
@@ -168,7 +176,7 @@ pub(crate) fn seen_with<'a>(
             ) || state.is_excused(&node.record, now),
             candidate: candidate.is_some_and(|c| c.member.is_some()),
             revoked: node.record.standing == Standing::Revoked,
-            level: candidate.is_some_and(|c| c.stage == Stage::Ready),
+            level: candidate.is_some_and(|c| c.stage == CandidateStage::Ready),
             height: beat.map_or(state.membership.origin().height(), |beat| beat.height),
         };
         nodes.insert(node.record.public_key, facts);
@@ -176,13 +184,13 @@ pub(crate) fn seen_with<'a>(
     let is_unfit = |seat: &&Seat| {
         matches!(
             seat.condition,
-            Condition::Failed {
+            ValidatorCondition::Failed {
                 why: Reason::Unfit { .. },
                 ..
             }
         )
     };
-    Some(Seen {
+    Some(ClusterView {
         unfit: observed
             .seats
             .iter()
@@ -202,15 +210,15 @@ pub(crate) fn seen_with<'a>(
             || observed
                 .candidates
                 .iter()
-                .any(|one| one.stage != Stage::Ready),
+                .any(|one| one.stage != CandidateStage::Ready),
         fence,
     })
 }
 
 /// Whether this process or the chain has just started, and the validators that have yet to report would complete a quorum.
-fn awaits_heartbeats(state: &State, observed: &Observed, now: Now) -> bool {
+fn awaits_heartbeats(state: &KernelState, observed: &Observed, now: Now) -> bool {
     let count = |reasons: &[Reason]| {
-        let waits = |seat: &&Seat| matches!(&seat.condition, Condition::Waiting { why, .. } if reasons.contains(why));
+        let waits = |seat: &&Seat| matches!(&seat.condition, ValidatorCondition::Waiting { why, .. } if reasons.contains(why));
         observed.seats.iter().filter(waits).count()
     };
     let unheard = count(&[
@@ -237,11 +245,11 @@ fn can_add_nodes(observed: &Observed) -> bool {
         && !observed.is_refused()
 }
 
-fn forming(state: &State) -> Forming {
+fn forming(state: &KernelState) -> GenesisFormation {
     let unregistered = |managed: &&Managed| {
         managed.is_wanted() && state.nodes.node_run_by(&managed.record.label).is_none()
     };
-    Forming {
+    GenesisFormation {
         missing: forming::waiting_for(state),
         on_their_way: state.fleet.managed().values().filter(unregistered).count(),
         not_before: state.rules.genesis_timeout,
@@ -249,12 +257,12 @@ fn forming(state: &State) -> Forming {
 }
 
 /// Returns the zones for the first start of an instance, the best first; none where the runtime knows no zones.
-pub(crate) fn zones_for(state: &State, label: &NodeId, now: Now) -> Vec<Zone> {
+pub(crate) fn zones_for(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zone> {
     if state.rules.zones.is_empty() {
         return Vec::new();
     }
     let observed = observe(state, now, None);
-    let is_coming = |place: &&Place| {
+    let is_coming = |place: &&ObservedInstance| {
         place.running && !place.member && place.useless.is_none() && place.label != *label
     };
     let coming = observed.places.iter().filter(is_coming);

@@ -8,7 +8,7 @@ use crate::types::reason::{Removal, Stop};
 
 /// Desired state of a node that the runtime runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum DesiredState {
     /// The node runs.
     Run,
     /// The node stays stopped.
@@ -27,12 +27,12 @@ pub struct Desired {
     /// Whether everything is to be stopped.
     pub shutdown: bool,
     /// Nodes of the runtime, by label.
-    pub nodes: BTreeMap<NodeId, Wish>,
+    pub nodes: BTreeMap<NodeId, DesiredState>,
 }
 
 impl Desired {
     /// Returns the desired state of a node; without a decision about the node, it runs.
-    pub fn of(&self, label: &NodeId) -> Wish {
-        self.nodes.get(label).copied().unwrap_or(Wish::Run)
+    pub fn of(&self, label: &NodeId) -> DesiredState {
+        self.nodes.get(label).copied().unwrap_or(DesiredState::Run)
     }
 }

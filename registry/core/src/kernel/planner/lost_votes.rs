@@ -19,7 +19,7 @@ use std::time::Duration;
 use axolotl_common::{NodeId, registry_api::SILENT_AFTER};
 
 use super::{
-    observed::{Condition, Observed, Seat},
+    observed::{Observed, Seat, ValidatorCondition},
     owners::spares,
 };
 use crate::{
@@ -48,7 +48,8 @@ impl Observed {
         }
         let silent = self.seats.iter().enumerate().filter_map(|(place, seat)| {
             let why = &Reason::VotesMissing;
-            let waits = matches!(&seat.condition, Condition::Waiting { why: w, .. } if w == why);
+            let waits =
+                matches!(&seat.condition, ValidatorCondition::Waiting { why: w, .. } if w == why);
             let silence = seat.silence.as_ref().filter(|_| waits)?;
             Some((silence.since, seat.number, place))
         });
@@ -56,8 +57,8 @@ impl Observed {
             return;
         };
         let due = since + (REPLACED_AFTER - SILENT_AFTER);
-        let is_gone = |condition: &Condition| {
-            matches!(condition, Condition::Failed { .. }) && !mutant!(SilentBeforeGone)
+        let is_gone = |condition: &ValidatorCondition| {
+            matches!(condition, ValidatorCondition::Failed { .. }) && !mutant!(SilentBeforeGone)
         };
         // A seat whose owner has no spare may wait for days.
         let has_spare = |seat: &&Seat| self.owners.is_none() || spares(self, seat).next().is_some();
@@ -75,7 +76,7 @@ impl Observed {
         };
         let (key, node) = (seat.member.public_key, seat.member.node_id.clone());
         if now < due {
-            seat.condition = Condition::Waiting {
+            seat.condition = ValidatorCondition::Waiting {
                 why: Reason::VotesMissing,
                 until: Some(due),
             };
@@ -101,7 +102,7 @@ impl Observed {
             self.silent = Some(Waiting::SwapPause { node, minutes });
             return;
         }
-        seat.condition = Condition::Failed {
+        seat.condition = ValidatorCondition::Failed {
             why: Reason::VotesMissing,
             since,
             votes: false,
@@ -116,7 +117,7 @@ impl Observed {
         let seat = seats.find(|seat| seat.member.public_key == last.swap.successor)?;
         let since = seat.silence.as_ref()?.since;
         let is_due = now >= since + (REPLACED_AFTER - SILENT_AFTER) && since < last.until;
-        let keeps_seat = matches!(seat.condition, Condition::Waiting { .. });
+        let keeps_seat = matches!(seat.condition, ValidatorCondition::Waiting { .. });
         (is_due && keeps_seat).then(|| seat.member.node_id.clone())
     }
 }

@@ -8,12 +8,12 @@ use std::{
 
 use axolotl_common::{Epoch, Member, NodeId, PublicKey, QuorumRule, Zone, owners::OwnerName};
 
-use super::permits::Brake;
+use super::permits::Inhibitor;
 use crate::{
     Now,
     kernel::membership::votes::Silence,
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         plan::{Recovering, Waiting},
         reason::{Reason, Removal},
         rules::Rules,
@@ -31,7 +31,7 @@ pub const NEWS_GRACE: Duration = Duration::from_secs(1);
 
 /// Condition of a validator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Condition {
+pub enum ValidatorCondition {
     /// The validator votes.
     Live,
     /// The validator is neither expected to vote nor given up yet.
@@ -57,7 +57,7 @@ pub enum Condition {
     },
 }
 
-impl Condition {
+impl ValidatorCondition {
     /// Whether the validator does not vote, and is not expected back.
     pub(crate) fn is_lost(&self) -> bool {
         !self.votes() && !matches!(self, Self::Waiting { .. })
@@ -83,7 +83,7 @@ pub struct Seat {
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
     /// Condition of the validator.
-    pub condition: Condition,
+    pub condition: ValidatorCondition,
     /// Whether the validator leads.
     pub leads: bool,
     /// When the validator was last heard.
@@ -110,7 +110,7 @@ impl Seat {
 
 /// Progress of a node that does not vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum CandidateStage {
     /// The node has been caught up for long enough: it may become a validator.
     Ready,
     /// The node is on its way; the reason says how far.
@@ -129,16 +129,16 @@ pub struct Candidate {
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
     /// Progress of the node.
-    pub stage: Stage,
+    pub stage: CandidateStage,
     /// Label of the node's instance and who made it, if the registry's runtime runs one.
-    pub instance: Option<(NodeId, Origin)>,
+    pub instance: Option<(NodeId, InstanceOrigin)>,
     /// Since when the node is known not to be needed.
     pub surplus_since: Option<Now>,
 }
 
 /// An instance of the runtime.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ObservedInstance {
     /// Since when its node reports that it is hung.
     pub hung_since: Option<Now>,
     /// Label.
@@ -146,7 +146,7 @@ pub struct Place {
     /// Number of the node.
     pub number: u64,
     /// Who made the instance.
-    pub origin: Origin,
+    pub origin: InstanceOrigin,
     /// Whether the instance runs.
     pub running: bool,
     /// Whether its node leads.
@@ -167,7 +167,7 @@ pub struct Place {
 
 /// The forming of the genesis.
 #[derive(Clone, Debug)]
-pub struct Forming {
+pub struct GenesisFormation {
     /// Nodes that are still missing.
     pub missing: usize,
     /// Instances that run or are to be started and have not registered.
@@ -195,9 +195,9 @@ pub struct Observed {
     /// Whether the registry starts and stops nodes.
     pub runs_nodes: bool,
     /// What restricts the registry; read through [`super::permits::Permits`].
-    pub brakes: Vec<Brake>,
+    pub inhibitors: Vec<Inhibitor>,
     /// The genesis, while it forms.
-    pub forming: Option<Forming>,
+    pub forming: Option<GenesisFormation>,
     /// The quorum rule of the chain.
     pub quorum: QuorumRule,
     /// Validators of the epoch in force, in list order; empty before the genesis.
@@ -213,7 +213,7 @@ pub struct Observed {
     /// Who owns the seats and the candidates; `None` on a chain without owners.
     pub owners: Option<NodeOwners>,
     /// Instances of the runtime.
-    pub places: Vec<Place>,
+    pub places: Vec<ObservedInstance>,
     /// Why a validator whose votes are lost is not replaced now.
     pub silent: Option<Waiting>,
     /// Nodes that have caught up and wait for an operator's approval.
@@ -255,9 +255,9 @@ impl Observed {
 
     /// Whether the runtime cannot start a new node.
     pub fn is_refused(&self) -> bool {
-        self.brakes
+        self.inhibitors
             .iter()
-            .any(|brake| matches!(brake, Brake::CannotHeal { .. }))
+            .any(|inhibitor| matches!(inhibitor, Inhibitor::CannotHeal { .. }))
     }
 
     /// Returns how many nodes may be added for seats. A replacement may exceed `MAX_NODES` by one.

@@ -2,7 +2,7 @@
 //! number of seats is the owners' decision, so none is added or removed here, and no node is started for one.
 
 use super::{
-    observed::{Candidate, NodeOwners, Observed, Seat, Stage},
+    observed::{Candidate, CandidateStage, NodeOwners, Observed, Seat},
     propose, ready_member, swapped,
 };
 use crate::types::plan::{Action, Plan, SeatChange, Waiting};
@@ -31,7 +31,7 @@ pub(super) fn report(observed: &Observed, owners: &NodeOwners, victims: &[&Seat]
             }),
             Some(Candidate {
                 label,
-                stage: Stage::Coming(why),
+                stage: CandidateStage::Coming(why),
                 ..
             }) => plan.waiting.push(Waiting::Candidate {
                 node: label.clone(),

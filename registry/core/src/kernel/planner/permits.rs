@@ -1,4 +1,4 @@
-//! The table of permitted actions: which [`Brake`] refuses which [`Operation`].
+//! The table of permitted actions: which [`Inhibitor`] refuses which [`Operation`].
 //!
 //! The planner asks it before it acts, and readiness before it promises anything, so the two cannot disagree.
 
@@ -48,7 +48,7 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Brake {
+pub enum Inhibitor {
     /// The operator stopped everything.
     ShutDown,
     /// The runtime does not respond, so no plan is carried out.
@@ -109,8 +109,8 @@ pub enum Brake {
     Fenced(Fence),
 }
 
-impl Brake {
-    /// Returns whether this brake refuses an operation: the table.
+impl Inhibitor {
+    /// Returns whether this inhibitor refuses an operation: the table.
     pub fn refuses(&self, operation: Operation) -> bool {
         use Operation::*;
         let adds = matches!(operation, AddValidator | AddSpare | AddObserver);
@@ -139,7 +139,7 @@ impl Brake {
         }
     }
 
-    /// Returns when the brake ends, if a timer ends it.
+    /// Returns when the inhibitor ends, if a timer ends it.
     pub fn until(&self) -> Option<Now> {
         match self {
             Self::SpawnPause { until }
@@ -149,7 +149,7 @@ impl Brake {
         }
     }
 
-    /// Whether the brake is an ordinary part of healing, and ends without a person.
+    /// Whether the inhibitor is an ordinary part of healing, and ends without a person.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -163,7 +163,7 @@ impl Brake {
     }
 }
 
-impl fmt::Display for Brake {
+impl fmt::Display for Inhibitor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ShutDown => {
@@ -189,48 +189,52 @@ impl fmt::Display for Brake {
     }
 }
 
-/// The brakes that hold at one moment.
+/// The inhibitors that hold at one moment.
 #[derive(Clone, Debug)]
-pub struct Permits(Vec<Brake>);
+pub struct Permits(Vec<Inhibitor>);
 
 impl Permits {
-    /// Collects the observed brakes that have not expired, and those that follow from the rest of the state.
+    /// Collects the observed inhibitors that have not expired, and those that follow from the rest of the state.
     pub fn of(desired: &Desired, observed: &Observed, now: Now) -> Self {
-        let mut brakes = Vec::from_iter(desired.shutdown.then_some(Brake::ShutDown));
-        brakes.extend((!observed.runs_nodes).then_some(Brake::NoRuntime));
-        let holds = |brake: &&Brake| brake.until().is_none_or(|until| now < until);
-        brakes.extend(observed.brakes.iter().filter(holds).cloned());
-        brakes.extend(observed.recovering.as_ref().map(|_| Brake::Recovering));
-        brakes.extend(observed.cordon.as_ref().map(|_| Brake::Maintenance));
-        let mut permits = Self(brakes);
+        let mut inhibitors = Vec::from_iter(desired.shutdown.then_some(Inhibitor::ShutDown));
+        inhibitors.extend((!observed.runs_nodes).then_some(Inhibitor::NoRuntime));
+        let holds = |inhibitor: &&Inhibitor| inhibitor.until().is_none_or(|until| now < until);
+        inhibitors.extend(observed.inhibitors.iter().filter(holds).cloned());
+        inhibitors.extend(observed.recovering.as_ref().map(|_| Inhibitor::Recovering));
+        inhibitors.extend(observed.cordon.as_ref().map(|_| Inhibitor::Maintenance));
+        let mut permits = Self(inhibitors);
         if permits.fence().is_none() && observed.is_isolated(now) {
-            permits.0.push(Brake::Fenced(Fence::CutOff));
+            permits.0.push(Inhibitor::Fenced(Fence::CutOff));
         }
         permits
     }
 
-    /// Returns all brakes.
-    pub fn brakes(&self) -> &[Brake] {
+    /// Returns all inhibitors.
+    pub fn inhibitors(&self) -> &[Inhibitor] {
         &self.0
     }
 
     /// Returns why the registry must leave the validators alone, if it must.
     pub fn fence(&self) -> Option<&Fence> {
-        self.0.iter().find_map(|brake| match brake {
-            Brake::Unconfirmed(fence) | Brake::Fenced(fence) => Some(fence),
+        self.0.iter().find_map(|inhibitor| match inhibitor {
+            Inhibitor::Unconfirmed(fence) | Inhibitor::Fenced(fence) => Some(fence),
             _ => None,
         })
     }
 
     /// Returns why an operation is refused; a lasting reason before a passing one.
-    pub fn refusal(&self, operation: Operation) -> Option<&Brake> {
-        let refusing = self.0.iter().filter(|brake| brake.refuses(operation));
-        refusing.min_by_key(|brake| brake.is_passing())
+    pub fn refusal(&self, operation: Operation) -> Option<&Inhibitor> {
+        let refusing = self
+            .0
+            .iter()
+            .filter(|inhibitor| inhibitor.refuses(operation));
+        refusing.min_by_key(|inhibitor| inhibitor.is_passing())
     }
 
-    /// Returns why an operation will still be refused once the passing brakes have ended.
-    pub fn lasting_refusal(&self, operation: Operation) -> Option<&Brake> {
-        self.refusal(operation).filter(|brake| !brake.is_passing())
+    /// Returns why an operation will still be refused once the passing inhibitors have ended.
+    pub fn lasting_refusal(&self, operation: Operation) -> Option<&Inhibitor> {
+        self.refusal(operation)
+            .filter(|inhibitor| !inhibitor.is_passing())
     }
 
     /// Whether an operation is permitted now.

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{NodeId, QuorumRule, Zone};
 
-use super::observed::{Candidate, Condition, Observed, Seat, Stage};
-use crate::types::{instance::Origin, reason::Reason};
+use super::observed::{Candidate, CandidateStage, Observed, Seat, ValidatorCondition};
+use crate::types::{instance::InstanceOrigin, reason::Reason};
 
 /// Nodes of one zone.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,12 +49,12 @@ impl<'a> Occupancy<'a> {
         for seat in seats {
             let tally = zones.entry(seat.zone.as_ref()).or_default();
             match &seat.condition {
-                Condition::Failed { why, .. } => {
+                ValidatorCondition::Failed { why, .. } => {
                     tally.lost += 1;
                     tally.silent += usize::from(*why == Reason::Unheard);
                 }
-                Condition::Leaving { .. } => tally.lost += 1,
-                Condition::Live | Condition::Waiting { .. } => tally.stays += 1,
+                ValidatorCondition::Leaving { .. } => tally.lost += 1,
+                ValidatorCondition::Live | ValidatorCondition::Waiting { .. } => tally.stays += 1,
             }
         }
         Self {
@@ -96,11 +96,11 @@ pub fn sort(candidates: &mut [Candidate], seats: &[Seat], rule: QuorumRule, want
     let mut occupancy = Occupancy::of(seats, rule, wanted);
     for next in 0..candidates.len() {
         candidates[next..].select_nth_unstable_by_key(0, |candidate| {
-            let given = |(_, origin): &(NodeId, Origin)| *origin == Origin::Given;
+            let given = |(_, origin): &(NodeId, InstanceOrigin)| *origin == InstanceOrigin::Given;
             let kept = candidate.instance.as_ref().is_none_or(given);
             let rank = occupancy.rank(candidate.zone.as_ref());
             (
-                candidate.stage != Stage::Ready,
+                candidate.stage != CandidateStage::Ready,
                 rank,
                 !kept,
                 candidate.number,

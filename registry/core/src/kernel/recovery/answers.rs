@@ -16,7 +16,7 @@ use super::{
     Epochs, MAX_ANSWERING,
     reported::{Position, is_oversized},
 };
-use crate::{Now, mutant, types::ledger::Memory};
+use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 
 /// The last answer of one node to each question.
 #[derive(Clone, Debug, Default)]
@@ -246,7 +246,7 @@ impl Answers {
     }
 
     /// Returns a statement that is not durable yet and adds something new.
-    pub(super) fn unsaved(&mut self, memory: &Memory) -> Option<SignedStatement> {
+    pub(super) fn unsaved(&mut self, memory: &DurableRecoveryState) -> Option<SignedStatement> {
         while let Some((key, signed)) = self.unsaved.pop_first() {
             if memory.statements.get(&key) != Some(&signed) {
                 return Some(signed);
@@ -264,7 +264,12 @@ impl Answers {
     }
 
     /// Whether a member is known to be sealed in `epoch`.
-    pub(super) fn is_sealed(&self, memory: &Memory, key: &PublicKey, epoch: Epoch) -> bool {
+    pub(super) fn is_sealed(
+        &self,
+        memory: &DurableRecoveryState,
+        key: &PublicKey,
+        epoch: Epoch,
+    ) -> bool {
         let by_word = self.of(key).and_then(|said| said.sealed);
         let stated = memory.statements.get(key).map(|s| s.statement.sealed);
         by_word >= Some(epoch) || stated >= Some(epoch)
@@ -280,7 +285,7 @@ impl Answers {
     /// Returns a member of `set` that answered a ballot unknown to the store.
     pub(super) fn foreign_ballot(
         &self,
-        memory: &Memory,
+        memory: &DurableRecoveryState,
         set: &ValidatorSet,
     ) -> Option<(NodeId, Ballot)> {
         set.members().iter().find_map(|member| {
@@ -292,7 +297,7 @@ impl Answers {
     /// Returns the members of `set` that have met a registry start that is not in the store's list.
     pub(super) fn refusing<'a>(
         &'a self,
-        memory: &'a Memory,
+        memory: &'a DurableRecoveryState,
         set: &'a ValidatorSet,
     ) -> impl Iterator<Item = (&'a NodeId, RegistryStart)> {
         set.members().iter().filter_map(|member| {

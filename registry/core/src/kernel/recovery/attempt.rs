@@ -8,7 +8,7 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, ASK_SOON, Change, SURVEY_LIFETIME, Seen, Step,
+    ASK_AGAIN, ASK_SOON, ClusterView, RecoveryStep, RecoveryWrite, SURVEY_LIFETIME,
     draft::{self, Reached},
     machine::{Asked, Recovery},
     report::Summary,
@@ -16,15 +16,20 @@ use super::{
 use crate::{
     Now,
     types::{
-        ledger::{Intent, Ledger},
         milestone::{Milestone, Opening},
+        recovery_state::{BallotState, RecoveryIntent},
     },
 };
 
 impl Recovery {
     /// Returns the members of the epochs to be sealed that can be reached, and those among them that have
     /// been reachable without a break.
-    pub(super) fn targets(&self, seen: &Seen<'_>, intent: &Intent, now: Now) -> (Reached, Reached) {
+    pub(super) fn targets(
+        &self,
+        seen: &ClusterView<'_>,
+        intent: &RecoveryIntent,
+        now: Now,
+    ) -> (Reached, Reached) {
         let keys = Self::concerned(seen, intent)
             .flat_map(ValidatorSet::members)
             .map(|member| member.public_key);
@@ -62,25 +67,25 @@ impl Recovery {
         orders
     }
 
-    pub(super) fn send(orders: Vec<(PublicKey, Directive)>) -> Step {
+    pub(super) fn send(orders: Vec<(PublicKey, Directive)>) -> RecoveryStep {
         if orders.is_empty() {
-            Step::Rest
+            RecoveryStep::Rest
         } else {
-            Step::Send(orders)
+            RecoveryStep::Send(orders)
         }
     }
 
     /// Takes the next step of a recovery under a ballot of this start.
     pub(super) fn attempt(
         &mut self,
-        seen: &Seen<'_>,
-        intent: Intent,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
-    ) -> Step {
+    ) -> RecoveryStep {
         if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
             self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if let Some(step) = self.extend_to_planned(seen, intent) {
             return step;
@@ -95,17 +100,21 @@ impl Recovery {
     }
 
     /// Opens a ballot that seals the newest planned epoch too, unless this one does.
-    fn extend_to_planned(&self, seen: &Seen<'_>, intent: Intent) -> Option<Step> {
+    fn extend_to_planned(
+        &self,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
+    ) -> Option<RecoveryStep> {
         let epoch = seen.epochs.planned.filter(|epoch| *epoch > intent.epoch)?;
         Some(self.open(
-            Intent { epoch, ..intent },
+            RecoveryIntent { epoch, ..intent },
             self.start()?,
             Opening::RecordInFlight,
         ))
     }
 
     /// Returns the statements under this ballot of members that are sealed or would seal.
-    fn surveyed(&self, intent: &Intent, steady: &Reached, now: Now) -> Vec<&Statement> {
+    fn surveyed(&self, intent: &RecoveryIntent, steady: &Reached, now: Now) -> Vec<&Statement> {
         let fresh = |key: &PublicKey| {
             let said = self.answers.of(key)?;
             let (at, survey) = said.survey.as_ref()?;
@@ -120,19 +129,25 @@ impl Recovery {
 
     /// Handles an intent for which nobody has sealed: nobody receives a directive to seal before the recovery
     /// could succeed.
-    fn dry_run(&mut self, seen: &Seen<'_>, intent: Intent, set: &ValidatorSet, now: Now) -> Step {
+    fn dry_run(
+        &mut self,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
+        set: &ValidatorSet,
+        now: Now,
+    ) -> RecoveryStep {
         let ledger = &self.memory.ledger;
         if !intent.forced && self.alive(seen, set) >= set.quorum() {
             self.lost_since = None;
-            return Step::Write {
-                change: Change::Ledger(ledger.closed()),
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Ledger(ledger.closed()),
                 milestone: Milestone::QuorumReturned,
             };
         }
         let (reached, steady) = self.targets(seen, &intent, now);
         let in_force = seen.epochs.in_force;
-        let sealing = |milestone| Step::Write {
-            change: Change::Ledger(ledger.with(Intent {
+        let sealing = |milestone| RecoveryStep::Write {
+            change: RecoveryWrite::Ledger(ledger.with(RecoveryIntent {
                 sealing: true,
                 ..intent
             })),
@@ -180,11 +195,11 @@ impl Recovery {
     /// the members are asked, and if there is such a quorum, it continues the chain.
     fn unsealed_quorum(
         &mut self,
-        seen: &Seen<'_>,
-        intent: Intent,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
-    ) -> Option<Step> {
+    ) -> Option<RecoveryStep> {
         if intent.forced {
             return None;
         }
@@ -192,15 +207,15 @@ impl Recovery {
         let start = self.start()?;
         match (back, intent.asking) {
             (false, false) => None,
-            (false, true) => Some(Step::Write {
-                change: Change::Ledger(self.memory.ledger.with(Intent {
+            (false, true) => Some(RecoveryStep::Write {
+                change: RecoveryWrite::Ledger(self.memory.ledger.with(RecoveryIntent {
                     asking: false,
                     ..intent
                 })),
                 milestone: Milestone::Continued,
             }),
             (true, false) => Some(self.open(
-                Intent {
+                RecoveryIntent {
                     asking: true,
                     ..intent
                 },
@@ -220,12 +235,12 @@ impl Recovery {
                 let members = reached.iter().filter(|key| set.contains(key));
                 let (unsealed, quorum) = (members.filter(unsealed).count(), set.quorum());
                 if unsealed >= quorum {
-                    let ledger = Ledger {
+                    let ledger = BallotState {
                         heal_above: Some(intent.epoch),
                         ..self.memory.ledger.closed()
                     };
-                    return Some(Step::Write {
-                        change: Change::Ledger(ledger),
+                    return Some(RecoveryStep::Write {
+                        change: RecoveryWrite::Ledger(ledger),
                         milestone: Milestone::GivenUp { unsealed, quorum },
                     });
                 }
@@ -253,16 +268,16 @@ impl Recovery {
     /// Continues after an operator's take-over: what a quorum of members knows determines how.
     pub(super) fn take_over(
         &mut self,
-        seen: &Seen<'_>,
-        intent: Intent,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
         set: &ValidatorSet,
         start: RegistryStart,
         now: Now,
-    ) -> Step {
+    ) -> RecoveryStep {
         // The take-over included all ballots that were known when it was allowed: this one came later.
         if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
             self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if let Some(step) = self.extend_to_planned(seen, intent) {
             return step;
@@ -280,7 +295,7 @@ impl Recovery {
                 needed: set.quorum(),
             };
             self.show(seen, RecoveryPhase::Waiting, &waits);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         let sealed = |member: &Member| {
             let key = &member.public_key;
@@ -291,14 +306,14 @@ impl Recovery {
             let ledger = &self.memory.ledger;
             let sealed = set.members().iter().any(sealed);
             let next = match sealed {
-                true => ledger.with(Intent {
+                true => ledger.with(RecoveryIntent {
                     sealing: true,
                     ..intent
                 }),
                 false => ledger.closed(),
             };
-            return Step::Write {
-                change: Change::Ledger(next),
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Ledger(next),
                 milestone: Milestone::TakenOver { sealed },
             };
         }
@@ -311,8 +326,8 @@ impl Recovery {
     /// Returns the sets that may have votes or drafts of their own: the one in force, and the planned ones to be
     /// sealed with it.
     pub(super) fn concerned<'s>(
-        seen: &Seen<'s>,
-        intent: &Intent,
+        seen: &ClusterView<'s>,
+        intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
         let (sets, in_force) = (seen.epochs.sets, seen.epochs.in_force);
         let first = seen.epochs.first_planned.unwrap_or(intent.epoch);

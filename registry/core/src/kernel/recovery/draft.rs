@@ -12,10 +12,10 @@ use axolotl_common::{
     },
 };
 
-use super::{Facts, Seen, report::Lack};
+use super::{ClusterView, NodeView, report::Lack};
 use crate::{
     mutant,
-    types::{ledger::Intent, milestone::Arithmetic},
+    types::{milestone::Arithmetic, recovery_state::RecoveryIntent},
 };
 
 /// Members of a set that can be reached, and whose answers count.
@@ -35,7 +35,7 @@ pub(super) struct Prospect {
 }
 
 /// Returns the margin of `RECOVERY_TRUST`, unless an operator's decision lowers it.
-fn least_margin(seen: &Seen<'_>, intent: &Intent, set: &ValidatorSet) -> i64 {
+fn least_margin(seen: &ClusterView<'_>, intent: &RecoveryIntent, set: &ValidatorSet) -> i64 {
     if intent.consent || intent.forced {
         return i64::MIN;
     }
@@ -45,8 +45,8 @@ fn least_margin(seen: &Seen<'_>, intent: &Intent, set: &ValidatorSet) -> i64 {
 /// Checks whether a recovery with these statements, one of each author, could be completed. `reached` are the
 /// nodes that count as reachable, and `staged` is a block that one of them has staged.
 pub(super) fn prospect(
-    seen: &Seen<'_>,
-    intent: &Intent,
+    seen: &ClusterView<'_>,
+    intent: &RecoveryIntent,
     statements: &[&Statement],
     reached: &Reached,
     staged: Option<Hash>,
@@ -109,8 +109,8 @@ pub(super) fn prospect(
 /// Checks that a recovery of `epoch` from this block keeps the highest certified one. Sound survivors always do, so these have
 /// forgotten votes.
 pub(super) fn check_base(
-    seen: &Seen<'_>,
-    intent: &Intent,
+    seen: &ClusterView<'_>,
+    intent: &RecoveryIntent,
     epoch: Epoch,
     (base, hash): (Height, Hash),
 ) -> Result<(), Lack> {
@@ -137,7 +137,7 @@ pub(super) fn check_base(
 
 /// Returns the new set and how many of its members vote at once, if those are a quorum and include `enough_old` old members.
 pub(super) fn successors(
-    seen: &Seen<'_>,
+    seen: &ClusterView<'_>,
     old: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
     reached: &Reached,
@@ -163,8 +163,8 @@ pub(super) fn successors(
 
 /// Judges the statements, without those whose chain or block no reachable node could serve.
 fn served<'s>(
-    seen: &Seen<'_>,
-    intent: &Intent,
+    seen: &ClusterView<'_>,
+    intent: &RecoveryIntent,
     statements: &[&'s Statement],
     reached: &Reached,
     staged: Option<Hash>,
@@ -215,16 +215,16 @@ fn served<'s>(
 /// many old members are among those. Sealed members that can be reached keep their seats; then come learners
 /// that have caught up, then those on their way, then sealed members that cannot be reached.
 fn new_set(
-    seen: &Seen<'_>,
+    seen: &ClusterView<'_>,
     old: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
     reached: &Reached,
 ) -> Result<(Vec<Member>, usize, usize), Lack> {
     let stays = |key: &PublicKey| sealed.contains(key) && reached.contains(key);
-    let newcomer = |facts: &&Facts| facts.candidate && !old.contains(&facts.member.public_key);
-    let ready = |facts: &Facts| facts.level && reached.contains(&facts.member.public_key);
-    let mut newcomers: Vec<&Facts> = seen.nodes.values().filter(newcomer).collect();
-    let order = |facts: &Facts| (!ready(facts), facts.label().number(), facts.label().clone());
+    let newcomer = |facts: &&NodeView| facts.candidate && !old.contains(&facts.member.public_key);
+    let ready = |facts: &NodeView| facts.level && reached.contains(&facts.member.public_key);
+    let mut newcomers: Vec<&NodeView> = seen.nodes.values().filter(newcomer).collect();
+    let order = |facts: &NodeView| (!ready(facts), facts.label().number(), facts.label().clone());
     newcomers.sort_by_key(|facts| order(facts));
     if let Some(ownership) = old.ownership() {
         newcomers.retain(|facts| ready(facts));
@@ -268,10 +268,10 @@ fn new_set(
 /// As [`new_set`], where the seats have owners. A seat without a survivor goes to one of `spares` that its owner endorsed, else
 /// stays with a sealed member that cannot be reached, else becomes vacant.
 fn owned_set(
-    seen: &Seen<'_>,
+    seen: &ClusterView<'_>,
     (old, ownership): (&ValidatorSet, &Ownership),
     (sealed, reached): (&BTreeSet<PublicKey>, &Reached),
-    mut spares: Vec<&Facts>,
+    mut spares: Vec<&NodeView>,
 ) -> (Vec<Member>, usize, usize) {
     // A spare with the label or the volume of a placeholder would spoil the draft after the seals.
     for vacant in (0..old.len()).map(|position| placeholder(&old.record_hash(), position)) {
@@ -283,7 +283,7 @@ fn owned_set(
     for (position, (member, seat)) in old.members().iter().zip(&ownership.seats).enumerate() {
         let is_sealed = sealed.contains(&member.public_key);
         let stays = is_sealed && reached.contains(&member.public_key);
-        let is_endorsed = |spare: &&Facts| {
+        let is_endorsed = |spare: &&NodeView| {
             let endorser = seen.endorsements.endorser(ownership, &spare.member);
             endorser.is_some_and(|owner| owner.name == seat.owner)
         };
@@ -301,8 +301,8 @@ fn owned_set(
 
 /// Returns the record of a prospect, without acknowledgements, checked as every node will check it.
 pub(super) fn record(
-    seen: &Seen<'_>,
-    intent: &Intent,
+    seen: &ClusterView<'_>,
+    intent: &RecoveryIntent,
     prospect: &Prospect,
     statements: &BTreeMap<PublicKey, SignedStatement>,
 ) -> Result<EpochRecord, Lack> {

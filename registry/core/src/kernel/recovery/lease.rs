@@ -7,8 +7,8 @@
 
 use axolotl_common::{ValidatorSet, recovery::Ballot, registry_api::RecoveryPhase};
 
-use super::{Seen, Step, machine::Recovery, report::Summary};
-use crate::{mutant, types::ledger::Memory};
+use super::{ClusterView, RecoveryStep, machine::Recovery, report::Summary};
+use crate::{mutant, types::recovery_state::DurableRecoveryState};
 
 /// What the lease says about the registry that acted last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Recovery {
     }
 
     fn knows(&self, ballot: &Ballot) -> bool {
-        let Memory { starts, ledger, .. } = &self.memory;
+        let DurableRecoveryState { starts, ledger, .. } = &self.memory;
         starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(ballot))
     }
 
@@ -87,11 +87,11 @@ impl Recovery {
     }
 
     /// Waits until the lease names the ballot of the recovery under way.
-    pub(super) fn await_lease(&mut self, seen: &Seen<'_>) -> Step {
+    pub(super) fn await_lease(&mut self, seen: &ClusterView<'_>) -> RecoveryStep {
         match self.newer_store() {
             Some(why) => self.show_stranger(seen, &why),
             None => self.show(seen, RecoveryPhase::Surveying, &Summary::QuorumMissing),
         }
-        Step::Rest
+        RecoveryStep::Rest
     }
 }

@@ -11,7 +11,7 @@ use axolotl_common::{
 };
 
 use super::{
-    Advice, Change, Epochs, MEET_AGAIN, REPORT_SHOWN, Seen, Step,
+    Advice, ClusterView, Epochs, MEET_AGAIN, REPORT_SHOWN, RecoveryStep, RecoveryWrite,
     answers::{AnswerFault, Answers},
     draft::{self, Reached},
     lease::Lease,
@@ -21,10 +21,10 @@ use super::{
 use crate::{
     Now, mutant,
     types::{
-        ledger::{Intent, Ledger, Memory, Provenance},
         milestone::{Milestone, Opening},
         rate::Bucket,
         reason::Fence,
+        recovery_state::{BallotState, DurableRecoveryState, RecoveryIntent, StoreProvenance},
         timings::Timings,
     },
 };
@@ -57,7 +57,7 @@ const PROBE_BURST: f64 = 8.0;
 /// A registry's state in recoveries: the stored part, and the part that is lost in a crash.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    pub(super) memory: Memory,
+    pub(super) memory: DurableRecoveryState,
     pub(super) timings: Timings,
     pub(super) answers: Answers,
     /// Since when each node is reachable, and through which stream.
@@ -84,7 +84,7 @@ pub struct Recovery {
 
 impl Recovery {
     /// Returns the recovery of a process with this store. The last start in the store is that of the process.
-    pub fn new(memory: Memory, timings: Timings) -> Self {
+    pub fn new(memory: DurableRecoveryState, timings: Timings) -> Self {
         Self {
             memory,
             timings,
@@ -106,7 +106,7 @@ impl Recovery {
     }
 
     /// Returns the stored part.
-    pub fn memory(&self) -> &Memory {
+    pub fn memory(&self) -> &DurableRecoveryState {
         &self.memory
     }
 
@@ -153,15 +153,16 @@ impl Recovery {
     }
 
     /// Applies a change that is durable.
-    pub fn apply(&mut self, change: &Change) {
+    pub fn apply(&mut self, change: &RecoveryWrite) {
         match change {
-            Change::Ledger(ledger) => self.take_ledger(ledger.clone()),
-            Change::Statement(signed) => {
+            RecoveryWrite::Ledger(ledger) => self.take_ledger(ledger.clone()),
+            RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
                 self.memory.statements.insert(author, (**signed).clone());
             }
-            Change::Record { .. } => self.take_ledger(self.memory.ledger.closed()),
-            Change::Adopt(_) | Change::Carried(_) | Change::Propose { .. } => {}
+            RecoveryWrite::Record { .. } => self.take_ledger(self.memory.ledger.closed()),
+            RecoveryWrite::Adopt(_) | RecoveryWrite::Carried(_) | RecoveryWrite::Propose { .. } => {
+            }
         }
     }
 
@@ -210,8 +211,9 @@ impl Recovery {
         orders.collect()
     }
 
-    fn take_ledger(&mut self, ledger: Ledger) {
-        let ballot = |ledger: &Ledger| ledger.intent.map(|intent| (intent.ballot, intent.sealing));
+    fn take_ledger(&mut self, ledger: BallotState) {
+        let ballot =
+            |ledger: &BallotState| ledger.intent.map(|intent| (intent.ballot, intent.sealing));
         if ballot(&self.memory.ledger) != ballot(&ledger) {
             self.draft = None;
             self.sealing_since = None;
@@ -220,13 +222,13 @@ impl Recovery {
     }
 
     /// Returns the next step.
-    pub fn step(&mut self, seen: &Seen<'_>, now: Now) -> Step {
+    pub fn step(&mut self, seen: &ClusterView<'_>, now: Now) -> RecoveryStep {
         self.note(seen, now);
         (self.shown, self.lacks_blocks) = (None, false);
         if let Some(record) = self.answers.learned(&seen.epochs) {
             let epoch = record.record.number;
-            return Step::Write {
-                change: Change::Adopt(Box::new(record)),
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Adopt(Box::new(record)),
                 milestone: Milestone::RecordAdopted { epoch },
             };
         }
@@ -239,21 +241,21 @@ impl Recovery {
             self.show(seen, RecoveryPhase::Probing, &Summary::AwaitingHeartbeats);
         }
         let due = match step {
-            Step::Write { .. } => return step,
-            Step::Send(orders) => orders,
-            Step::Rest => Vec::new(),
+            RecoveryStep::Write { .. } => return step,
+            RecoveryStep::Send(orders) => orders,
+            RecoveryStep::Rest => Vec::new(),
         };
         // Reminders never take the place of a step: nodes without a seat can make one due at every turn.
         let mut orders = self.reminders(seen.epochs.in_force, now);
         orders.extend(due);
         match orders.is_empty() {
-            true => Step::Rest,
-            false => Step::Send(orders),
+            true => RecoveryStep::Rest,
+            false => RecoveryStep::Send(orders),
         }
     }
 
     /// Returns the planned record in the block that the open recovery would adopt from the reachable validators.
-    pub(super) fn locked(&self, seen: &Seen<'_>) -> Option<&SignedRecord> {
+    pub(super) fn locked(&self, seen: &ClusterView<'_>) -> Option<&SignedRecord> {
         if !self.is_open() || mutant!(LockedRecordIgnored) {
             return None;
         }
@@ -264,7 +266,7 @@ impl Recovery {
     }
 
     /// Returns the members of the planned record on which survivors are locked; none without such a record.
-    pub fn locked_members(&self, seen: &Seen<'_>) -> Vec<PublicKey> {
+    pub fn locked_members(&self, seen: &ClusterView<'_>) -> Vec<PublicKey> {
         let members = self
             .locked(seen)
             .into_iter()
@@ -274,7 +276,12 @@ impl Recovery {
 
     /// Returns the next step while survivors are locked on a block with a planned record, which a thief or a lost store may have
     /// signed. The record counts as one in flight. It is stored only once the acknowledgements prove that the block carries it.
-    fn advance_locked(&mut self, seen: &Seen<'_>, locked: SignedRecord, now: Now) -> Step {
+    fn advance_locked(
+        &mut self,
+        seen: &ClusterView<'_>,
+        locked: SignedRecord,
+        now: Now,
+    ) -> RecoveryStep {
         let (stored, epoch) = (seen.epochs, locked.record.number);
         let Some(sets) = stored.sets_with(&locked) else {
             return self.advance(seen, now);
@@ -285,16 +292,16 @@ impl Recovery {
             first_planned: Some(stored.first_planned.unwrap_or(epoch).min(epoch)),
             ..stored
         };
-        let seen = Seen {
+        let seen = ClusterView {
             epochs,
             ..seen.clone()
         };
         match self.advance(&seen, now) {
-            Step::Write {
-                change: Change::Record { draft, .. },
+            RecoveryStep::Write {
+                change: RecoveryWrite::Record { draft, .. },
                 ..
-            } if stored.set_of(draft.succeeds).is_none() => Step::Write {
-                change: Change::Carried(Box::new(locked)),
+            } if stored.set_of(draft.succeeds).is_none() => RecoveryStep::Write {
+                change: RecoveryWrite::Carried(Box::new(locked)),
                 milestone: Milestone::RecordAdopted { epoch },
             },
             step => step,
@@ -302,7 +309,7 @@ impl Recovery {
     }
 
     /// Returns the next step of the recovery itself.
-    fn advance(&mut self, seen: &Seen<'_>, now: Now) -> Step {
+    fn advance(&mut self, seen: &ClusterView<'_>, now: Now) -> RecoveryStep {
         if let Some(fence) = &seen.fence {
             let is_halted = seen
                 .epochs
@@ -320,22 +327,22 @@ impl Recovery {
                     platform: seen.platform,
                 });
             }
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if let Some(epoch) = seen.epochs.signed {
             let signed = Summary::RecordSigned { epoch };
             self.show(seen, RecoveryPhase::Recorded, &signed);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         let Some((set, start)) = seen.epochs.governing().zip(self.start()) else {
-            return Step::Rest;
+            return RecoveryStep::Rest;
         };
         if let Some(step) = self.tidy(seen) {
             return step;
         }
         if let Some(why) = self.refused(set) {
             self.show_stranger(seen, &Summary::Fenced(why));
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if self.memory.ledger.provenance.is_unconfirmed() {
             return self.await_take_over(seen, set, start);
@@ -354,28 +361,28 @@ impl Recovery {
     /// Returns the step of a store that was restored or adopted.
     fn await_take_over(
         &mut self,
-        seen: &Seen<'_>,
+        seen: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
-    ) -> Step {
+    ) -> RecoveryStep {
         let ledger = &self.memory.ledger;
-        if ledger.provenance == Provenance::Adopted
+        if ledger.provenance == StoreProvenance::Adopted
             && self.answers.met(set, start).len() >= set.quorum()
         {
-            return Step::Write {
-                change: Change::Ledger(Ledger {
-                    provenance: Provenance::Own,
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Ledger(BallotState {
+                    provenance: StoreProvenance::Own,
                     ..ledger.clone()
                 }),
                 milestone: Milestone::TakenOver { sealed: false },
             };
         }
         self.show_stranger(seen, &Summary::Fenced(Fence::TakeOverNeeded));
-        Step::Rest
+        RecoveryStep::Rest
     }
 
     /// Records since when nodes are reachable.
-    fn note(&mut self, seen: &Seen<'_>, now: Now) {
+    fn note(&mut self, seen: &ClusterView<'_>, now: Now) {
         let stream = |key: &PublicKey| {
             let facts = seen.nodes.get(key)?;
             facts.is_reachable().then_some(facts.stream)
@@ -393,15 +400,15 @@ impl Recovery {
     }
 
     /// Completes earlier attempts.
-    fn tidy(&self, seen: &Seen<'_>) -> Option<Step> {
+    fn tidy(&self, seen: &ClusterView<'_>) -> Option<RecoveryStep> {
         let ledger = &self.memory.ledger;
         let in_force = seen.epochs.in_force;
-        let write = |ledger: Ledger, milestone| Step::Write {
-            change: Change::Ledger(ledger),
+        let write = |ledger: BallotState, milestone| RecoveryStep::Write {
+            change: RecoveryWrite::Ledger(ledger),
             milestone,
         };
         if ledger.heal_above.is_some_and(|sealed| in_force > sealed) {
-            let healed = Ledger {
+            let healed = BallotState {
                 heal_above: None,
                 ..ledger.clone()
             };
@@ -442,7 +449,7 @@ impl Recovery {
     }
 
     /// Returns the members that are expected to vote and not known to be sealed.
-    pub(super) fn alive(&self, seen: &Seen<'_>, set: &ValidatorSet) -> usize {
+    pub(super) fn alive(&self, seen: &ClusterView<'_>, set: &ValidatorSet) -> usize {
         let keys = set.members().iter().map(|member| member.public_key);
         keys.filter(|key| seen.nodes.get(key).is_some_and(|facts| facts.live))
             .filter(|key| !self.answers.is_sealed(&self.memory, key, set.epoch()))
@@ -450,11 +457,16 @@ impl Recovery {
     }
 
     /// Returns the step that stores an attempt under the next ballot of this start.
-    pub(super) fn open(&self, intent: Intent, start: RegistryStart, why: Opening) -> Step {
+    pub(super) fn open(
+        &self,
+        intent: RecoveryIntent,
+        start: RegistryStart,
+        why: Opening,
+    ) -> RecoveryStep {
         let ballot = self.memory.ledger.next(start);
-        let intent = Intent { ballot, ..intent };
-        Step::Write {
-            change: Change::Ledger(self.memory.ledger.with(intent)),
+        let intent = RecoveryIntent { ballot, ..intent };
+        RecoveryStep::Write {
+            change: RecoveryWrite::Ledger(self.memory.ledger.with(intent)),
             milestone: Milestone::BallotOpened {
                 ballot,
                 epoch: intent.epoch,
@@ -466,11 +478,11 @@ impl Recovery {
     /// Returns the next step while no recovery is under way.
     fn idle(
         &mut self,
-        seen: &Seen<'_>,
+        seen: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         now: Now,
-    ) -> Step {
+    ) -> RecoveryStep {
         if self.alive(seen, set) >= set.quorum() {
             self.lost_since = None;
             // A change of the owners may wait for days, and must not keep a sealed validator from voting.
@@ -484,8 +496,8 @@ impl Recovery {
             if self.memory.ledger.heal_above.is_some()
                 && seen.epochs.planned.is_none_or(is_proposal)
             {
-                return Step::Write {
-                    change: Change::Propose {
+                return RecoveryStep::Write {
+                    change: RecoveryWrite::Propose {
                         members: set.members().to_vec(),
                     },
                     milestone: Milestone::Renumbered,
@@ -502,30 +514,30 @@ impl Recovery {
             if let Some(why) = self.newer_store() {
                 self.show_stranger(seen, &why);
             }
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         let since = *self.lost_since.get_or_insert(now);
         let due = since + self.timings.probe_for;
         if (now < due || seen.awaits_restarts) && !seen.exits_proven {
             self.show(seen, RecoveryPhase::Probing, &Summary::QuorumMissing);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if self.show_unfit(seen, set) {
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if self.present(seen, set) == 0 {
             self.show(seen, RecoveryPhase::Waiting, &Summary::NobodyAnswers);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if let Some(why) = self.is_unmet(set, start) {
             self.show_stranger(seen, &why);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
         if let Some(why) = self.too_few(seen, set) {
             self.show_missing(seen, &why);
-            return Step::Rest;
+            return RecoveryStep::Rest;
         }
-        let intent = Intent {
+        let intent = RecoveryIntent {
             ballot: self.memory.ledger.next(start),
             epoch: seen.epochs.planned.unwrap_or(seen.epochs.in_force),
             sealing: false,
@@ -539,7 +551,7 @@ impl Recovery {
 
     /// Returns what would keep an automatic recovery from completing, if every reachable validator sealed. It changes nothing, so
     /// `seen` may be hypothetical.
-    pub fn rehearse(&self, seen: &Seen<'_>) -> Option<Summary> {
+    pub fn rehearse(&self, seen: &ClusterView<'_>) -> Option<Summary> {
         let (set, start) = seen.epochs.governing().zip(self.start())?;
         let reachable = seen.nodes.iter().filter(|(_, facts)| facts.is_reachable());
         let reached: Reached = reachable.map(|(key, _)| *key).collect();
@@ -555,7 +567,7 @@ impl Recovery {
     }
 
     /// Returns who is missing before a recovery can proceed.
-    pub(super) fn too_few(&self, seen: &Seen<'_>, set: &ValidatorSet) -> Option<Summary> {
+    pub(super) fn too_few(&self, seen: &ClusterView<'_>, set: &ValidatorSet) -> Option<Summary> {
         let (here, gone): (Vec<&Member>, Vec<&Member>) = set
             .members()
             .iter()

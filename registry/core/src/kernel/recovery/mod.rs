@@ -17,8 +17,8 @@
 //! - A record is written once for its number, and only under the newest ballot of the store.
 //!
 //! # Parts
-//! [`Memory`](crate::types::ledger::Memory) is the stored part. [`Recovery`] adds what is lost in a crash: answers, the current draft,
-//! acknowledgements. [`Seen`] is the cluster at one moment. `docs/recovery.md` has the theory, `model/` the
+//! [`DurableRecoveryState`](crate::types::recovery_state::DurableRecoveryState) is the stored part. [`Recovery`] adds what is lost in a crash: answers, the current draft,
+//! acknowledgements. [`ClusterView`] is the cluster at one moment. `docs/recovery.md` has the theory, `model/` the
 //! checked rules.
 
 mod answers;
@@ -46,8 +46,8 @@ use axolotl_common::{
 };
 
 use crate::types::{
-    endorsements::Endorsements, ledger::Ledger, milestone::Milestone, platform::Platform,
-    reason::Fence,
+    endorsements::Endorsements, milestone::Milestone, platform::Platform, reason::Fence,
+    recovery_state::BallotState,
 };
 
 pub use self::{
@@ -122,7 +122,7 @@ impl Epochs<'_> {
 
 /// A node at one moment.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct NodeView {
     /// The node as a record would name it.
     pub member: Member,
     /// Number of the node's control stream; 0 when none is open.
@@ -141,7 +141,7 @@ pub struct Facts {
     pub height: Height,
 }
 
-impl Facts {
+impl NodeView {
     /// Whether a directive reaches the node, as far as is known.
     pub fn is_reachable(&self) -> bool {
         self.heard && self.stream != 0
@@ -155,11 +155,11 @@ impl Facts {
 
 /// The cluster at one moment.
 #[derive(Clone, Debug)]
-pub struct Seen<'a> {
+pub struct ClusterView<'a> {
     /// Epochs and records.
     pub epochs: Epochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
-    pub nodes: BTreeMap<PublicKey, Facts>,
+    pub nodes: BTreeMap<PublicKey, NodeView>,
     /// Validators that answer, and must not vote.
     pub unfit: Vec<NodeId>,
     /// The highest position that the chain is known to have reached.
@@ -184,9 +184,9 @@ pub struct Seen<'a> {
 
 /// A write that must be durable before anything else happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum RecoveryWrite {
     /// Intent and ballots.
-    Ledger(Ledger),
+    Ledger(BallotState),
     /// A sealed member's signed statement.
     Statement(Box<SignedStatement>),
     /// A recovery or forced record that the store lacks.
@@ -212,13 +212,13 @@ pub enum Change {
 
 /// The next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum RecoveryStep {
     /// Nothing to do.
     Rest,
     /// Make this change durable, [apply](Recovery::apply) it, and ask again.
     Write {
         /// The change.
-        change: Change,
+        change: RecoveryWrite,
         /// What the step is reported as.
         milestone: Milestone,
     },

@@ -9,11 +9,11 @@ use axolotl_common::{
     registry_api::RecoverRequest,
 };
 
-use super::{Facts, Seen, machine::Recovery};
+use super::{ClusterView, NodeView, machine::Recovery};
 use crate::types::{
-    ledger::{Intent, Ledger, Provenance},
     milestone::Milestone,
-    refusal::Refused,
+    recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
+    refusal::RecoveryRefusal,
 };
 
 /// The start of what an operator decided. All of it must be durable at once, before anything is sent.
@@ -23,7 +23,7 @@ pub struct Granted {
     /// change.
     pub starts: Vec<RegistryStart>,
     /// Intent and ballots.
-    pub ledger: Ledger,
+    pub ledger: BallotState,
     /// What the decision is reported as.
     pub milestone: Milestone,
 }
@@ -35,29 +35,29 @@ impl Recovery {
     /// Returns why the decision is refused.
     pub fn grant(
         &self,
-        seen: &Seen<'_>,
+        seen: &ClusterView<'_>,
         request: &RecoverRequest,
         fresh: StartId,
-    ) -> Result<Granted, Refused> {
+    ) -> Result<Granted, RecoveryRefusal> {
         if request.accept_data_loss == request.take_over {
-            return Err(Refused::OneThing);
+            return Err(RecoveryRefusal::OneThing);
         }
         let (set, start) = seen
             .epochs
             .governing()
             .zip(self.start())
-            .ok_or(Refused::NoChain)?;
+            .ok_or(RecoveryRefusal::NoChain)?;
         let in_force = set.epoch();
         if request.epoch != in_force {
             let named = request.epoch;
-            return Err(Refused::Epoch { named, in_force });
+            return Err(RecoveryRefusal::Epoch { named, in_force });
         }
         if let Some(epoch) = seen.epochs.signed {
-            return Err(Refused::RecordSigned { epoch });
+            return Err(RecoveryRefusal::RecordSigned { epoch });
         }
         // A store that is older than the chain cannot continue it, no matter who allows it.
         if let Some(fence) = &seen.fence {
-            return Err(Refused::Fenced(fence.clone()));
+            return Err(RecoveryRefusal::Fenced(fence.clone()));
         }
         if request.take_over {
             return self.grant_take_over(seen, set, start, fresh);
@@ -71,7 +71,7 @@ impl Recovery {
                 .authorities
                 .accepts_loss(&epochs.chain, set, approvals)
             {
-                return Err(Refused::NotApproved {
+                return Err(RecoveryRefusal::NotApproved {
                     epoch: in_force,
                     timeline: None,
                 });
@@ -98,8 +98,12 @@ impl Recovery {
     /// the validators obey.
     ///
     /// # Errors
-    /// [`Refused::NotAppointed`].
-    pub fn check_appointed(&self, seen: &Seen<'_>, generation: u64) -> Result<(), Refused> {
+    /// [`RecoveryRefusal::NotAppointed`].
+    pub fn check_appointed(
+        &self,
+        seen: &ClusterView<'_>,
+        generation: u64,
+    ) -> Result<(), RecoveryRefusal> {
         let Some(set) = seen
             .epochs
             .governing()
@@ -122,7 +126,7 @@ impl Recovery {
         let last = obeyed.into_iter().rev().nth(liars).unwrap_or_default();
         match generation > last {
             true => Ok(()),
-            false => Err(Refused::NotAppointed {
+            false => Err(RecoveryRefusal::NotAppointed {
                 generation: last.saturating_add(1),
             }),
         }
@@ -140,20 +144,20 @@ impl Recovery {
 
     fn grant_take_over(
         &self,
-        seen: &Seen<'_>,
+        seen: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         fresh: StartId,
-    ) -> Result<Granted, Refused> {
+    ) -> Result<Granted, RecoveryRefusal> {
         if !self.is_stranger(set, start) {
-            return Err(Refused::NotRefused);
+            return Err(RecoveryRefusal::NotRefused);
         }
         let answers = |member: &&Member| {
             let said = self.answers.of(&member.public_key);
             self.reach.contains_key(&member.public_key) && said.is_some_and(|s| s.met.is_some())
         };
         let blank = self.blank(seen, start);
-        let intent = Intent {
+        let intent = RecoveryIntent {
             epoch: seen.epochs.planned.unwrap_or_default().max(blank.epoch),
             ..blank
         };
@@ -161,7 +165,7 @@ impl Recovery {
         for set in Self::concerned(seen, &intent) {
             let (have, n, needed) = (answering(set), set.len(), set.quorum());
             if have < needed {
-                return Err(Refused::TooFewAnswer { have, n, needed });
+                return Err(RecoveryRefusal::TooFewAnswer { have, n, needed });
             }
         }
         let granted = Milestone::TakeOverGranted {
@@ -170,7 +174,7 @@ impl Recovery {
         };
         Ok(self.as_new_start(
             seen,
-            Intent {
+            RecoveryIntent {
                 take_over: true,
                 ..intent
             },
@@ -181,22 +185,22 @@ impl Recovery {
 
     fn grant_loss(
         &self,
-        seen: &Seen<'_>,
+        seen: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         fresh: StartId,
-    ) -> Result<Granted, Refused> {
+    ) -> Result<Granted, RecoveryRefusal> {
         let (n, quorum) = (set.len(), set.quorum());
         let alive = self.alive(seen, set);
         if alive >= quorum {
-            return Err(Refused::QuorumLives { alive, n, quorum });
+            return Err(RecoveryRefusal::QuorumLives { alive, n, quorum });
         }
         let reached = |member: &&Member| {
             let facts = seen.nodes.get(&member.public_key);
-            facts.is_some_and(Facts::is_reachable)
+            facts.is_some_and(NodeView::is_reachable)
         };
         if !set.members().iter().any(|member| reached(&member)) {
-            return Err(Refused::NobodyReached { n });
+            return Err(RecoveryRefusal::NobodyReached { n });
         }
         let survivors = self.present(seen, set);
         let needed = fewest_survivors(set);
@@ -209,7 +213,7 @@ impl Recovery {
         };
         let intent = self.blank(seen, start);
         if stranger {
-            let intent = Intent {
+            let intent = RecoveryIntent {
                 take_over: true,
                 forced: true,
                 sealing: true,
@@ -230,14 +234,14 @@ impl Recovery {
                 self.present(seen, &planned) < fewest_survivors(&planned)
             });
         if self.too_few(seen, set).is_none() && !is_stuck {
-            return Err(Refused::ConditionHolds {
+            return Err(RecoveryRefusal::ConditionHolds {
                 survivors,
                 n,
                 needed,
             });
         }
         let consent = survivors >= needed && !is_stuck;
-        let intent = Intent {
+        let intent = RecoveryIntent {
             ballot: self.memory.ledger.next(start),
             consent,
             forced: !consent,
@@ -256,10 +260,10 @@ impl Recovery {
     }
 
     /// Returns the intent under way, or a new one.
-    fn blank(&self, seen: &Seen<'_>, start: RegistryStart) -> Intent {
+    fn blank(&self, seen: &ClusterView<'_>, start: RegistryStart) -> RecoveryIntent {
         let ledger = &self.memory.ledger;
         let epochs = &seen.epochs;
-        ledger.intent.unwrap_or(Intent {
+        ledger.intent.unwrap_or(RecoveryIntent {
             ballot: ledger.next(start),
             epoch: epochs.planned.unwrap_or(epochs.in_force),
             sealing: false,
@@ -274,8 +278,8 @@ impl Recovery {
     /// and its list holds all starts that nodes have met.
     fn as_new_start(
         &self,
-        seen: &Seen<'_>,
-        intent: Intent,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
         fresh: StartId,
         milestone: Milestone,
     ) -> Granted {
@@ -287,11 +291,11 @@ impl Recovery {
             id: fresh,
         };
         let mut ledger = self.memory.ledger.clone();
-        (ledger.provenance, ledger.lost_writes) = (Provenance::Own, false);
+        (ledger.provenance, ledger.lost_writes) = (StoreProvenance::Own, false);
         for ballot in ballots {
             ledger.note(ballot);
         }
-        let intent = Intent {
+        let intent = RecoveryIntent {
             ballot: ledger.next(start),
             ..intent
         };

@@ -7,30 +7,35 @@ use axolotl_common::{
 };
 
 use super::{
-    Facts, Seen,
+    ClusterView, NodeView,
     machine::Recovery,
     report::{Advice, Lack, Objection, Summary},
 };
-use crate::types::ledger::Intent;
+use crate::types::recovery_state::RecoveryIntent;
 
 /// The shown part, without the events.
 pub type Shown = RecoveryStatus;
 
 impl Recovery {
     /// Whether a member of a set can be reached, or has sealed and made its statement.
-    pub(super) fn is_present(&self, seen: &Seen<'_>, set: &ValidatorSet, key: &PublicKey) -> bool {
+    pub(super) fn is_present(
+        &self,
+        seen: &ClusterView<'_>,
+        set: &ValidatorSet,
+        key: &PublicKey,
+    ) -> bool {
         let stated = self.memory.statements.get(key);
-        seen.nodes.get(key).is_some_and(Facts::is_reachable)
+        seen.nodes.get(key).is_some_and(NodeView::is_reachable)
             || stated.is_some_and(|signed| signed.statement.sealed >= set.epoch())
     }
 
-    pub(super) fn present(&self, seen: &Seen<'_>, set: &ValidatorSet) -> usize {
+    pub(super) fn present(&self, seen: &ClusterView<'_>, set: &ValidatorSet) -> usize {
         let keys = set.members().iter().map(|member| &member.public_key);
         keys.filter(|key| self.is_present(seen, set, key)).count()
     }
 
     /// Shows a phase of the epoch in force.
-    pub(super) fn show(&mut self, seen: &Seen<'_>, phase: RecoveryPhase, summary: &Summary) {
+    pub(super) fn show(&mut self, seen: &ClusterView<'_>, phase: RecoveryPhase, summary: &Summary) {
         let Some(set) = seen.epochs.governing() else {
             return;
         };
@@ -58,7 +63,7 @@ impl Recovery {
     }
 
     /// Shows that the recovery waits for an operator's decision, or for the right store.
-    pub(super) fn show_stranger(&mut self, seen: &Seen<'_>, why: &Summary) {
+    pub(super) fn show_stranger(&mut self, seen: &ClusterView<'_>, why: &Summary) {
         self.show(seen, RecoveryPhase::Waiting, why);
         // A take-over needs the answers of a quorum.
         let is_possible = self
@@ -74,7 +79,7 @@ impl Recovery {
     }
 
     /// Shows that the recovery waits for members.
-    pub(super) fn show_missing(&mut self, seen: &Seen<'_>, why: &Summary) {
+    pub(super) fn show_missing(&mut self, seen: &ClusterView<'_>, why: &Summary) {
         self.show(seen, RecoveryPhase::Waiting, why);
         self.advise(Advice::BringBack {
             platform: seen.platform,
@@ -83,7 +88,7 @@ impl Recovery {
 
     /// Shows unfit validators as the cause, if too few others could return, or if a forced recovery is impossible or would
     /// lose blocks that a backup may have.
-    pub(super) fn show_unfit(&mut self, seen: &Seen<'_>, set: &ValidatorSet) -> bool {
+    pub(super) fn show_unfit(&mut self, seen: &ClusterView<'_>, set: &ValidatorSet) -> bool {
         let certified = seen.frontier.map(|frontier| frontier.height);
         let survivors = set
             .members()
@@ -113,8 +118,8 @@ impl Recovery {
     /// Shows why an attempt does not proceed.
     pub(super) fn show_lack(
         &mut self,
-        seen: &Seen<'_>,
-        intent: &Intent,
+        seen: &ClusterView<'_>,
+        intent: &RecoveryIntent,
         set: &ValidatorSet,
         phase: RecoveryPhase,
         lack: Lack,

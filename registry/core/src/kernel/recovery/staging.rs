@@ -8,7 +8,7 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, CALL_TIMEOUT, Change, STAGING_GRACE, Seen, Step,
+    ASK_AGAIN, CALL_TIMEOUT, ClusterView, RecoveryStep, RecoveryWrite, STAGING_GRACE,
     draft::{self, Reached},
     machine::{Asked, Draft, Recovery},
     report::{Lack, Objection, Summary},
@@ -16,15 +16,20 @@ use super::{
 use crate::{
     Now, mutant,
     types::{
-        ledger::Intent,
         milestone::{Milestone, Opening, Staging},
+        recovery_state::RecoveryIntent,
     },
 };
 
 impl Recovery {
     /// Handles an intent for which somebody may have sealed: all members receive a directive to seal, and
     /// once enough have sealed, the draft is staged.
-    pub(super) fn seal(&mut self, seen: &Seen<'_>, intent: Intent, now: Now) -> Step {
+    pub(super) fn seal(
+        &mut self,
+        seen: &ClusterView<'_>,
+        intent: RecoveryIntent,
+        now: Now,
+    ) -> RecoveryStep {
         if let Some(signed) = self.answers.unsaved(&self.memory) {
             let author = signed.statement.author;
             let node = seen.nodes.get(&author).map(|facts| facts.label().clone());
@@ -34,8 +39,8 @@ impl Recovery {
                 epoch: signed.statement.sealed,
                 height: signed.statement.head,
             };
-            return Step::Write {
-                change: Change::Statement(Box::new(signed)),
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Statement(Box::new(signed)),
                 milestone,
             };
         }
@@ -89,8 +94,8 @@ impl Recovery {
 
     fn make_draft(
         &self,
-        seen: &Seen<'_>,
-        intent: &Intent,
+        seen: &ClusterView<'_>,
+        intent: &RecoveryIntent,
         reached: &Reached,
         now: Now,
     ) -> Result<Draft, Lack> {
@@ -154,8 +159,8 @@ impl Recovery {
     /// may be in force somewhere, and a second record would fork the chain.
     pub(super) fn check_no_unknown_record(
         &self,
-        seen: &Seen<'_>,
-        intent: &Intent,
+        seen: &ClusterView<'_>,
+        intent: &RecoveryIntent,
     ) -> Result<(), Lack> {
         let epochs = &seen.epochs;
         // One liar can claim these, so they hold up nothing but a take-over, until data loss is accepted.
@@ -185,14 +190,14 @@ impl Recovery {
     }
 
     /// Has the new validators stage the draft; once enough have, signs the record.
-    fn stage(&mut self, seen: &Seen<'_>, intent: Intent, now: Now) -> Step {
+    fn stage(&mut self, seen: &ClusterView<'_>, intent: RecoveryIntent, now: Now) -> RecoveryStep {
         let Some(mut draft) = self.draft.clone() else {
-            return Step::Rest;
+            return RecoveryStep::Rest;
         };
         let Some(old) = seen.epochs.set_of(draft.record.succeeds) else {
             // It rests on a locked record that no reachable survivor reports any more.
             let reopen = |start| self.open(intent, start, Opening::StagingStuck);
-            return self.start().map_or(Step::Rest, reopen);
+            return self.start().map_or(RecoveryStep::Rest, reopen);
         };
         let is_revoked = |member: &Member| {
             let facts = seen.nodes.get(&member.public_key);
@@ -265,8 +270,8 @@ impl Recovery {
             if draft.record.charter().is_none() {
                 acknowledgements.retain(|a| old.contains(&a.member) || is_new(a.member));
             }
-            return Step::Write {
-                change: Change::Record {
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Record {
                     ballot: draft.ballot,
                     draft: Box::new(draft.record.clone()),
                     acknowledgements,
@@ -294,7 +299,7 @@ impl Recovery {
         Self::send(self.ask(members.iter(), asked, CALL_TIMEOUT, now, &order))
     }
 
-    fn refusals(&self, seen: &Seen<'_>, keys: &[PublicKey]) -> Vec<Objection> {
+    fn refusals(&self, seen: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<Objection> {
         let refusal = |key| {
             let why = self.answers.of(key)?.refusal.clone()?;
             let node = seen.nodes.get(key)?.label().clone();

@@ -14,14 +14,17 @@ use crate::{
     Now,
     features::scaling::{observers::ObserverFleet, spares::SpareLimits},
     kernel::planner::{
-        desired::{Desired, Wish},
-        observed::{Candidate, Condition, Observed, PendingChange, Place, Seat, Stage},
-        permits::Brake,
+        desired::{Desired, DesiredState},
+        observed::{
+            Candidate, CandidateStage, Observed, ObservedInstance, PendingChange, Seat,
+            ValidatorCondition,
+        },
+        permits::Inhibitor,
         placement, surplus,
     },
     planning::{Snapshot, decide},
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         plan::{Action, Plan},
         reason::{Removal, Stop},
         rules::Rules,
@@ -77,7 +80,7 @@ pub(crate) enum Life {
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) life: Life,
-    pub(crate) origin: Origin,
+    pub(crate) origin: InstanceOrigin,
     pub(crate) crashes: usize,
     pub(crate) surplus: Option<Now>,
     pub(crate) zone: Option<Zone>,
@@ -106,9 +109,9 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(n: u64, max: usize, given: bool) -> Self {
         let origin = if given {
-            Origin::Given
+            InstanceOrigin::Given
         } else {
-            Origin::Registry
+            InstanceOrigin::Registry
         };
         let node = |number| {
             let life = Life::Running { since: Now::ZERO };
@@ -186,8 +189,8 @@ impl World {
         })
     }
 
-    pub(crate) fn condition(&self, number: u64) -> Condition {
-        let failed = |why, since| Condition::Failed {
+    pub(crate) fn condition(&self, number: u64) -> ValidatorCondition {
+        let failed = |why, since| ValidatorCondition::Failed {
             why,
             since,
             votes: false,
@@ -196,13 +199,13 @@ impl World {
             return failed(Reason::Stopped { how: Stop::Removed }, Now::ZERO);
         };
         match node.life {
-            _ if node.crashes >= 3 => Condition::Failed {
+            _ if node.crashes >= 3 => ValidatorCondition::Failed {
                 why: Reason::CrashLoop,
                 since: Now::ZERO,
                 votes: self.votes(number),
             },
-            Life::Running { .. } if self.votes(number) => Condition::Live,
-            Life::Running { .. } | Life::Crashed { .. } => Condition::Waiting {
+            Life::Running { .. } if self.votes(number) => ValidatorCondition::Live,
+            Life::Running { .. } | Life::Crashed { .. } => ValidatorCondition::Waiting {
                 why: Reason::NotVotingYet,
                 until: None,
             },
@@ -212,7 +215,7 @@ impl World {
             {
                 failed(Reason::Unheard, Now::ZERO)
             }
-            Life::Silent { .. } => Condition::Live,
+            Life::Silent { .. } => ValidatorCondition::Live,
         }
     }
 
@@ -223,8 +226,8 @@ impl World {
 
     pub(crate) fn desired(&self) -> Desired {
         let wish = |node: &Node| match node.life {
-            Life::Stopped { .. } => Wish::Stopped(Stop::ByHand),
-            _ => Wish::Run,
+            Life::Stopped { .. } => DesiredState::Stopped(Stop::ByHand),
+            _ => DesiredState::Run,
         };
         let nodes = self.nodes.iter();
         Desired {
@@ -271,9 +274,9 @@ impl World {
                 number: *number,
                 member: Some(member(*number)),
                 stage: if self.votes(*number) {
-                    Stage::Ready
+                    CandidateStage::Ready
                 } else {
-                    Stage::Coming(Reason::Syncing)
+                    CandidateStage::Coming(Reason::Syncing)
                 },
                 instance: Some((NodeId::numbered(*number), node.origin)),
                 surplus_since: node.surplus,
@@ -281,7 +284,7 @@ impl World {
             .collect();
         let rule = QuorumRule::Byzantine;
         placement::sort(&mut candidates, &seats, rule, self.target);
-        let places = self.nodes.iter().map(|(number, node)| Place {
+        let places = self.nodes.iter().map(|(number, node)| ObservedInstance {
             hung_since: None,
             label: NodeId::numbered(*number),
             number: *number,
@@ -293,7 +296,7 @@ impl World {
             has_data: true,
             useless: (!self.in_a_set(*number) && matches!(node.life, Life::Silent { .. }))
                 .then_some(Removal::Silent)
-                .filter(|_| node.origin == Origin::Registry),
+                .filter(|_| node.origin == InstanceOrigin::Registry),
             loops: node.crashes >= 3,
             not_before: None,
         });
@@ -302,7 +305,7 @@ impl World {
             unapproved: Vec::new(),
             rules: self.rules.clone(),
             runs_nodes: true,
-            brakes: Vec::from_iter(self.last_stop.map(|at| Brake::GracePeriod {
+            inhibitors: Vec::from_iter(self.last_stop.map(|at| Inhibitor::GracePeriod {
                 until: at + STOP_GRACE,
             })),
             forming: None,
@@ -368,7 +371,7 @@ impl World {
             .kernel
             .seats
             .iter()
-            .filter(|seat| matches!(seat.condition, Condition::Failed { .. }))
+            .filter(|seat| matches!(seat.condition, ValidatorCondition::Failed { .. }))
             .count();
         let deaf = self.deaf && observed.kernel.is_isolated(self.now);
         prop_assert!(
@@ -453,7 +456,7 @@ impl World {
                     self.highest,
                     Node {
                         life: Life::Crashed { at: now },
-                        origin: Origin::Registry,
+                        origin: InstanceOrigin::Registry,
                         crashes: 0,
                         surplus: None,
                         zone,
@@ -466,7 +469,7 @@ impl World {
                 let origin = self.nodes.get(&number).map(|node| node.origin);
                 prop_assert_eq!(
                     origin,
-                    Some(Origin::Registry),
+                    Some(InstanceOrigin::Registry),
                     "{} is somebody else's",
                     label
                 );
@@ -507,6 +510,6 @@ impl World {
             && self
                 .set
                 .iter()
-                .all(|number| matches!(self.condition(*number), Condition::Live))
+                .all(|number| matches!(self.condition(*number), ValidatorCondition::Live))
     }
 }

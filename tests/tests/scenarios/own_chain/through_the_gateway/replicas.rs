@@ -22,7 +22,7 @@ use axolotl_ledger::{Block, BlockAttributes, ChainSpec, Role, Tx, Unlimited, sta
 use axolotl_rpc::{NodeHandle, RpcContext, RpcLimits};
 use axolotl_service::http_server::bind;
 use axolotl_tests::cluster::START;
-use axolotl_txpool::{Origin, SenderState, TxPool, TxPoolLimits};
+use axolotl_txpool::{SenderState, TxOrigin, TxPool, TxPoolLimits};
 use axum::{
     Json, Router,
     body::{Body, Bytes},
@@ -210,7 +210,7 @@ impl Replica {
                     // It may be known, replaced or final already.
                     let _ = self
                         .pool
-                        .add(tx.clone(), Origin::Peer, self.sender(tx.sender()));
+                        .add(tx.clone(), TxOrigin::Peer, self.sender(tx.sender()));
                 }
                 Event::Block(_) if is_lagging => break,
                 Event::Block(block) => self.commit(block)?,

@@ -57,7 +57,7 @@ pub(super) enum Cause {
 
 /// The transactions that one cause affects at one contract.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Change {
+pub(super) struct AffectedTransactions {
     pub(super) contract: Address,
     pub(super) code: Cause,
     message: String,
@@ -72,7 +72,7 @@ pub(in crate::import) struct Comparison {
     pub(super) compared: u64,
     pub(super) differing: u64,
     /// By cause, and then the most recent first. Only the most recent of a cause are kept.
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<AffectedTransactions>,
 }
 
 impl Comparison {
@@ -94,7 +94,7 @@ impl Comparison {
         if let Some(index) = same.or_else(|| (end - first == MAX_PER_REASON).then(|| end - 1)) {
             self.changes.remove(index);
         }
-        let change = Change {
+        let change = AffectedTransactions {
             contract,
             code,
             message: code.to_string(),
@@ -118,7 +118,7 @@ impl fmt::Display for Comparison {
             "Old transactions that end differently under the new rules: {differing} of the {compared} since the last fork"
         )?;
         for group in changes.chunk_by(|a, b| a.code == b.code) {
-            for Change {
+            for AffectedTransactions {
                 contract,
                 transactions,
                 last_transaction,

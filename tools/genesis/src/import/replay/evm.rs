@@ -23,7 +23,7 @@ use revm::{
     state::{AccountInfo, Bytecode},
 };
 
-use super::{block::FullBlock, rules::BlockRules, state::State};
+use super::{block::FullBlock, rules::BlockRules, state::ReplayState};
 
 /// The gas that Solidity's `transfer` and `send` give the recipient.
 const STIPEND: u64 = 2_300;
@@ -41,7 +41,7 @@ pub(super) type Outcome = Result<ResultAndState, EVMError<DiskFault>>;
 
 /// What a transaction can read.
 pub(super) struct World<'a, 'b> {
-    pub(super) state: &'a mut State<'b>,
+    pub(super) state: &'a mut ReplayState<'b>,
     /// Height of the block's parent.
     pub(super) parent: u64,
     /// From that of the parent backwards.

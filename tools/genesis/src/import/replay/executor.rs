@@ -21,7 +21,7 @@ use super::{
     comparison::Rehearsal,
     evm::{Env, World},
     rules::{BlockRules, Rules},
-    state::State,
+    state::ReplayState,
 };
 use crate::import::{heights::BLOCKHASH_WINDOW, old_node::HeadFault};
 
@@ -87,7 +87,7 @@ impl Executor {
     /// Executes the next block. After an error, state and position must not be saved.
     pub(super) fn execute(
         &mut self,
-        state: &mut State<'_>,
+        state: &mut ReplayState<'_>,
         block: &FullBlock,
     ) -> anyhow::Result<()> {
         let (position, rules) = (&mut self.position, self.rules.at(block));

@@ -64,12 +64,12 @@ impl Store {
         })
     }
 
-    pub(super) fn state(&mut self) -> anyhow::Result<State<'_>> {
+    pub(super) fn state(&mut self) -> anyhow::Result<ReplayState<'_>> {
         let transaction = self
             .transaction
             .as_ref()
             .context("an earlier commit failed")?;
-        Ok(State {
+        Ok(ReplayState {
             table: transaction.open_table(TABLE)?,
             code: &mut self.code,
         })
@@ -94,7 +94,7 @@ struct CodeCache {
     bytes: usize,
 }
 
-pub(super) struct State<'a> {
+pub(super) struct ReplayState<'a> {
     table: Table<'a, &'static [u8], &'static [u8]>,
     code: &'a mut CodeCache,
 }
@@ -107,7 +107,7 @@ fn slot_key(address: Address, slot: U256) -> Vec<u8> {
     [&[STATE], address.as_slice(), &slot.to_be_bytes::<32>()].concat()
 }
 
-impl State<'_> {
+impl ReplayState<'_> {
     fn get<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
         Ok(self.table.get(key)?.map(|value| read(value.value())))
     }

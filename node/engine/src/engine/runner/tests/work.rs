@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_primitives::{Address, U256};
-use axolotl_txpool::{Origin, PoolWork, SenderState};
+use axolotl_txpool::{PoolWork, SenderState, TxOrigin};
 use tokio::time::timeout;
 
 use super::bench::Bench;
@@ -27,7 +27,7 @@ async fn a_transaction_that_waits_for_a_lower_base_fee_is_work() {
         balance: U256::MAX >> 1,
         ..SenderState::default()
     };
-    let added = runner.txpool.add(cheap.sign(), Origin::Peer, sender);
+    let added = runner.txpool.add(cheap.sign(), TxOrigin::Peer, sender);
     assert!(added.is_ok());
     let changed = runner.txpool.changed();
     let is_woken = timeout(Duration::ZERO, changed.notified()).await.is_ok();

@@ -7,7 +7,7 @@ use axolotl_chain::{
     Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions, serve_snapshot,
 };
 use axolotl_common::{BlockProof, Epoch, Hash, Height, KeyPair, recovery::StatedLock};
-use axolotl_txpool::{Origin, TxPool, TxPoolLimits};
+use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
 use super::super::{Done, Worker};
@@ -149,7 +149,7 @@ fn after_an_adoption_the_pool_checks_every_sender() {
     let waiting = block_txs(6).remove(0);
     let genesis = worker.chain.state(Height(0)).unwrap();
     let sender = sender_state(&worker.chain.next_params(), &*genesis, waiting.sender());
-    let added = worker.txpool.add(waiting, Origin::Peer, sender);
+    let added = worker.txpool.add(waiting, TxOrigin::Peer, sender);
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
     let ask = |request| {

@@ -1,6 +1,6 @@
 use alloy_primitives::{Address, U256};
 use axolotl_chain::StorageOptions;
-use axolotl_txpool::{Origin, SenderState, TxPoolLimits};
+use axolotl_txpool::{SenderState, TxOrigin, TxPoolLimits};
 
 use super::*;
 use crate::test_chain::{Call, spec, validator};
@@ -47,7 +47,7 @@ fn only_its_own_cost_sets_a_transaction_aside() {
             balance: U256::MAX >> 1,
             ..SenderState::default()
         };
-        txpool.add(tx.clone(), Origin::Peer, sender).unwrap();
+        txpool.add(tx.clone(), TxOrigin::Peer, sender).unwrap();
 
         let mut builder = HeavyBuilder {
             timeout,

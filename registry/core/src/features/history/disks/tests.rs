@@ -3,7 +3,7 @@ use crate::{Rules, stored::Stored};
 
 #[test]
 fn a_large_back_up_is_reported_before_the_cluster_refuses_it() {
-    let state = State::restored(Stored::default(), &Rules::for_validators(4), 0).unwrap();
+    let state = KernelState::restored(Stored::default(), &Rules::for_validators(4), 0).unwrap();
     assert_eq!(disk_warnings(&state, Now::ZERO, 0, &[]), []);
 
     let warning = DiskWarning::BackupFillsUp {

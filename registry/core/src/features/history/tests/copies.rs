@@ -12,7 +12,7 @@ use crate::{
         types::KeptStep,
         warnings::{HistoryWarning, warnings},
     },
-    types::refusal::Refusal,
+    types::refusal::CallRefusal,
 };
 
 const VALIDATORS: [u8; 4] = [1, 2, 3, 4];
@@ -292,7 +292,7 @@ fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_retur
     );
     assert_eq!(
         accept_loss(&mut network.state, &blocks(61, 99), &mut out),
-        Err(Refusal::NothingMissing)
+        Err(CallRefusal::NothingMissing)
     );
     accept_loss(&mut network.state, &blocks(1, 99), &mut out).unwrap();
     for effect in out.finish().0 {

@@ -5,10 +5,10 @@ use axolotl_common::NodeId;
 use super::Observer;
 use crate::{
     Now,
-    kernel::planner::observed::Condition,
+    kernel::planner::observed::ValidatorCondition,
     planning::{Snapshot, decide, tests::world::World},
     types::{
-        instance::Origin,
+        instance::InstanceOrigin,
         plan::{Action, Need},
         reason::{Reason, Removal},
     },
@@ -20,7 +20,7 @@ fn observed(world: &World, reads: &[u32], wanted: usize) -> Snapshot {
     for (number, reads) in (5..).zip(reads) {
         let mut place = observed.kernel.places[0].clone();
         (place.label, place.number) = (NodeId::numbered(number), number);
-        (place.origin, place.member) = (Origin::Registry, false);
+        (place.origin, place.member) = (InstanceOrigin::Registry, false);
         observed.observers.present.push(Observer {
             label: place.label.clone(),
             number,
@@ -73,7 +73,7 @@ fn validators_come_first() {
     for (reads, wanted) in table {
         let mut observed = observed(&world, reads, wanted);
         assert_eq!(actions(&world, &observed).len(), 2);
-        observed.kernel.seats[3].condition = Condition::Failed {
+        observed.kernel.seats[3].condition = ValidatorCondition::Failed {
             why: Reason::Unheard,
             since: Now::ZERO,
             votes: false,

@@ -14,7 +14,7 @@ use crate::{
     kernel::discovery,
     planning,
     types::{
-        instance::{ManagedRecord, Origin},
+        instance::{InstanceOrigin, ManagedRecord},
         plan::{Action, Need, Plan},
         reason::Removal,
     },
@@ -114,7 +114,7 @@ fn a_spare_that_waits_for_its_start_has_not_stalled() {
     for number in 1..=4 {
         manage(&mut state, number);
     }
-    let inherited = ManagedRecord::new(5, Origin::Registry);
+    let inherited = ManagedRecord::new(5, InstanceOrigin::Registry);
     state.kernel.fleet.put(vec![inherited], &mut output());
     for second in [0, 10, 20, 30, 40] {
         let plan = pass(&mut state, AT + second * SECOND, 100, None);
@@ -129,7 +129,13 @@ fn a_stalled_spare_that_advances_before_its_removal_is_kept() {
     for second in [1, 10, 20, 30, 31] {
         pass(&mut state, AT + second * SECOND, 200, Some(100));
     }
-    assert!(state.kernel.claims.stalled.contains(&NodeId::numbered(5)));
+    assert!(
+        state
+            .kernel
+            .feature_requests
+            .stalled
+            .contains(&NodeId::numbered(5))
+    );
     let plan = pass(&mut state, AT + 32 * SECOND, 200, Some(200));
     assert_eq!(plan.actions, []);
 }

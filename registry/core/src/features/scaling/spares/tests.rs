@@ -12,7 +12,7 @@ use crate::{
     features::upgrades::{turns::Rollout, types::UpgradeStep},
     kernel::{
         fleet::STOP_GRACE,
-        planner::{observed::Stage, permits::Brake},
+        planner::{observed::CandidateStage, permits::Inhibitor},
     },
     planning::{
         Snapshot, decide,
@@ -43,7 +43,7 @@ fn wait(world: &mut World, steps: u8) {
 /// Returns the numbers of the nodes that could take a seat.
 fn ready(world: &World) -> BTreeSet<u64> {
     let candidates = world.observe().kernel.candidates.into_iter();
-    let ready = candidates.filter(|candidate| candidate.stage == Stage::Ready);
+    let ready = candidates.filter(|candidate| candidate.stage == CandidateStage::Ready);
     ready.map(|candidate| candidate.number).collect()
 }
 
@@ -130,7 +130,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         (
             "a refusal",
             |o| {
-                o.kernel.brakes.push(Brake::CannotHeal {
+                o.kernel.inhibitors.push(Inhibitor::CannotHeal {
                     fault: Default::default(),
                 });
             },
@@ -139,21 +139,29 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         ("no runtime", |o| o.kernel.runs_nodes = false, 0),
         (
             "a back-off",
-            |o| o.kernel.brakes.push(Brake::SpawnPause { until: Now::MAX }),
+            |o| {
+                o.kernel
+                    .inhibitors
+                    .push(Inhibitor::SpawnPause { until: Now::MAX })
+            },
             0,
         ),
         (
             "a pause",
             |o| {
                 o.kernel
-                    .brakes
-                    .push(Brake::SpareMayReturn { until: Now::MAX });
+                    .inhibitors
+                    .push(Inhibitor::SpareMayReturn { until: Now::MAX });
             },
             0,
         ),
         (
             "no contact",
-            |o| o.kernel.brakes.push(Brake::Contact { have: 0, needed: 2 }),
+            |o| {
+                o.kernel
+                    .inhibitors
+                    .push(Inhibitor::Contact { have: 0, needed: 2 })
+            },
             0,
         ),
     ];
@@ -176,8 +184,8 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
     let until = Some(world.now + STOP_GRACE);
     observed
         .kernel
-        .brakes
-        .extend(until.map(|until| Brake::SpareMayReturn { until }));
+        .inhibitors
+        .extend(until.map(|until| Inhibitor::SpareMayReturn { until }));
     let planned = decide(&world.desired(), &observed, world.now);
     assert_eq!((planned.actions, planned.next), (vec![], until));
 }
@@ -185,11 +193,11 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
 #[test]
 fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
     let world = with_spares(World::new(4, 10, false), 1);
-    let table: [(Stage, &[u64], Option<u64>); 4] = [
-        (Stage::Ready, &[4, 5], Some(5)),
-        (Stage::Coming(Reason::Syncing), &[4, 5], Some(4)),
-        (Stage::Coming(Reason::Syncing), &[5], None),
-        (Stage::Coming(Reason::CrashLoop), &[5], Some(5)),
+    let table: [(CandidateStage, &[u64], Option<u64>); 4] = [
+        (CandidateStage::Ready, &[4, 5], Some(5)),
+        (CandidateStage::Coming(Reason::Syncing), &[4, 5], Some(4)),
+        (CandidateStage::Coming(Reason::Syncing), &[5], None),
+        (CandidateStage::Coming(Reason::CrashLoop), &[5], Some(5)),
     ];
     for (stage, others, next) in table {
         let mut observed = world.observe();
@@ -257,7 +265,7 @@ fn a_voting_validator_is_moved_only_at_rest() {
         ),
         (
             "the spare lags",
-            |o| o.kernel.candidates[0].stage = Stage::Coming(Reason::Behind),
+            |o| o.kernel.candidates[0].stage = CandidateStage::Coming(Reason::Behind),
             None,
         ),
         (

@@ -22,12 +22,13 @@ use crate::{
     Now,
     features::upgrades::{setting::ReleaseSetting, types::UpgradeChange},
     inputs::Core,
-    kernel::settings::Settings,
+    kernel::settings::CoreSettings,
     types::{
         call::{CallError, Signed},
         effect::{Effect, Moment, Outcome},
         instance::{
-            Capabilities, Change, Command, Crash, Exit, Found, Instance, Origin, SpawnSpec,
+            Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
+            RuntimeCommand, SpawnSpec,
         },
         rules::Rules,
         stored::Stored,
@@ -90,8 +91,8 @@ fn key(node: u64) -> PublicKey {
     KEYS[node as usize]
 }
 
-fn settings(n: u64) -> Settings {
-    Settings {
+fn settings(n: u64) -> CoreSettings {
+    CoreSettings {
         rules: Rules::for_validators(n as usize),
         genesis: GenesisTemplate::development(&Timing::default()),
         authority: KeyPair::from_seed(&[99; 32]).into(),
@@ -165,12 +166,12 @@ impl Network {
             makes_genesis_nodes: true,
         };
         self.input(|core, at| core.runtime().set_capabilities(at, runtime));
-        let found = self.processes.values().map(|process| Found {
+        let found = self.processes.values().map(|process| ListedInstance {
             instance: process.instance.clone(),
-            origin: Origin::Registry,
+            origin: InstanceOrigin::Registry,
             ended: None,
         });
-        let found: Vec<Found> = found.collect();
+        let found: Vec<ListedInstance> = found.collect();
         let doubles = self.input(|core, at| core.runtime().observe_instances(at, found, true));
         assert_eq!(doubles.unwrap(), []);
     }
@@ -466,14 +467,14 @@ serde_json::from_value(found).unwrap()
         taken.unwrap();
     }
 
-    fn perform(&mut self, command: Command) {
+    fn perform(&mut self, command: RuntimeCommand) {
         match command {
-            Command::Spawn(spec) => self.spawn(&spec),
-            Command::Stop(instance) if instance.node.number() == self.undying => {
+            RuntimeCommand::Spawn(spec) => self.spawn(&spec),
+            RuntimeCommand::Stop(instance) if instance.node.number() == self.undying => {
                 self.silence(instance.node.number().unwrap());
             }
-            Command::Remove { .. } if self.undying.is_some() => {}
-            Command::Stop(instance) => {
+            RuntimeCommand::Remove { .. } if self.undying.is_some() => {}
+            RuntimeCommand::Stop(instance) => {
                 let node = instance.node.number().unwrap();
                 // The core goes by reports; this is what is so. A node that does not vote can be stopped at any time.
                 let nodes = self.processes.keys().copied();
@@ -531,7 +532,7 @@ serde_json::from_value(found).unwrap()
     fn end(&mut self, node: u64, exit: Exit) {
         if let Some(process) = self.processes.remove(&node) {
             let Instance { node, token, .. } = process.instance;
-            let change = Change::Ended { node, token, exit };
+            let change = RuntimeChange::Ended { node, token, exit };
             self.input(|core, at| core.runtime().instance_changed(at, change));
         }
     }

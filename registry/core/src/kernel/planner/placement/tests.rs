@@ -12,7 +12,7 @@ fn zone(number: usize) -> Zone {
     format!("z{number}").parse().unwrap()
 }
 
-fn seat(zone: Zone, condition: Condition) -> Seat {
+fn seat(zone: Zone, condition: ValidatorCondition) -> Seat {
     Seat {
         member: Member {
             node_id: NodeId::numbered(1),
@@ -32,8 +32,8 @@ fn seat(zone: Zone, condition: Condition) -> Seat {
     }
 }
 
-fn failed(why: Reason) -> Condition {
-    Condition::Failed {
+fn failed(why: Reason) -> ValidatorCondition {
+    ValidatorCondition::Failed {
         why,
         since: Duration::ZERO,
         votes: false,
@@ -52,7 +52,7 @@ fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
     let crashed = || failed(Reason::CrashLoop);
     let stopped = || failed(Reason::Stopped { how: Stop::ByHand });
     let silent = || failed(Reason::Unheard);
-    let live = || Condition::Live;
+    let live = || ValidatorCondition::Live;
     let table = [
         (vec![live(), live(), crashed(), live()], 2),
         (vec![live(), live(), live(), stopped()], 3),
@@ -83,7 +83,7 @@ proptest! {
         let mut seats = Vec::new();
         for _ in 0..n {
             let next = best(&seats, zones, n);
-            seats.push(seat(zone(next), Condition::Live));
+            seats.push(seat(zone(next), ValidatorCondition::Live));
         }
         let occupancy = Occupancy::of(&seats, RULE, n);
         let held = (0..zones).map(|number| occupancy.staying(Some(&zone(number))));

@@ -10,7 +10,7 @@ use axolotl_common::{
 use super::world::{World, public};
 use crate::{
     kernel::recovery::{Epochs, answers::AnswerFault, machine::Recovery},
-    types::refusal::Refused,
+    types::refusal::RecoveryRefusal,
 };
 
 /// A world that has been whole for a while, and lost all but `s` validators; learners come up.
@@ -191,7 +191,7 @@ fn a_copy_of_the_store_does_nothing() {
     };
     let refused = world.recover(&word);
     assert!(
-        matches!(refused, Err(Refused::TooFewAnswer { have: 2, .. })),
+        matches!(refused, Err(RecoveryRefusal::TooFewAnswer { have: 2, .. })),
         "{refused:?}"
     );
 }
@@ -208,23 +208,23 @@ fn an_operator_may_accept_a_loss_and_only_then() {
     world.tick();
     assert!(matches!(
         world.recover(&word(0)),
-        Err(Refused::ConditionHolds { .. })
+        Err(RecoveryRefusal::ConditionHolds { .. })
     ));
     let mut world = lost(4, 3);
     world.tick();
     assert!(matches!(
         world.recover(&word(0)),
-        Err(Refused::QuorumLives { .. })
+        Err(RecoveryRefusal::QuorumLives { .. })
     ));
     let mut world = lost(4, 1);
     world.tick();
     assert!(matches!(
         world.recover(&word(3)),
-        Err(Refused::Epoch { .. })
+        Err(RecoveryRefusal::Epoch { .. })
     ));
     assert_eq!(
         world.recover(&RecoverRequest::default()),
-        Err(Refused::OneThing)
+        Err(RecoveryRefusal::OneThing)
     );
     assert_eq!(world.recover(&word(0)), Ok(()));
     assert!(

@@ -5,7 +5,7 @@ use axolotl_common::{
 };
 
 use super::world::World;
-use crate::types::refusal::Refused;
+use crate::types::refusal::RecoveryRefusal;
 
 const TAKE_OVER: RecoverRequest = RecoverRequest {
     epoch: Epoch(0),
@@ -102,7 +102,7 @@ fn a_quorum_of_the_planned_epoch_must_answer_too() {
     assert!(
         matches!(
             refused,
-            Err(Refused::TooFewAnswer {
+            Err(RecoveryRefusal::TooFewAnswer {
                 have: 2,
                 needed: 3,
                 ..

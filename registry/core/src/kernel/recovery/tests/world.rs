@@ -20,8 +20,10 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::recovery::{Change, Epochs, Facts, Seen, Step, machine::Recovery},
-    types::{ledger::Memory, platform::Platform, refusal::Refused},
+    kernel::recovery::{
+        ClusterView, Epochs, NodeView, RecoveryStep, RecoveryWrite, machine::Recovery,
+    },
+    types::{platform::Platform, recovery_state::DurableRecoveryState, refusal::RecoveryRefusal},
 };
 
 pub(super) const CHAIN: ChainRef = ChainRef {
@@ -88,7 +90,7 @@ pub(super) struct World {
     pub(super) n: u8,
     pub(super) nodes: BTreeMap<u8, Node>,
     /// The store: what is durable.
-    pub(super) memory: Memory,
+    pub(super) memory: DurableRecoveryState,
     pub(super) records: BTreeMap<Epoch, SignedRecord>,
     pub(super) in_force: Epoch,
     pub(super) signed: Option<Epoch>,
@@ -126,7 +128,7 @@ impl World {
                     (seed, node)
                 })
                 .collect(),
-            memory: Memory::default(),
+            memory: DurableRecoveryState::default(),
             records: BTreeMap::new(),
             in_force: Epoch(0),
             signed: None,
@@ -134,7 +136,7 @@ impl World {
             sets: [(Epoch(0), set)].into(),
             bases: BTreeSet::new(),
             trust: FaultModel::Crash,
-            registry: Recovery::new(Memory::default(), crate::Timings::PRODUCTION),
+            registry: Recovery::new(DurableRecoveryState::default(), crate::Timings::PRODUCTION),
             writes: 0,
             crash: None,
             crashes: 0,
@@ -177,7 +179,7 @@ impl World {
     }
 
     /// The store is an older copy, and a new process runs on it.
-    pub(super) fn restore(&mut self, copy: Memory, id: u8) {
+    pub(super) fn restore(&mut self, copy: DurableRecoveryState, id: u8) {
         self.memory = copy;
         self.restart(id);
     }
@@ -196,11 +198,11 @@ impl World {
         }
     }
 
-    pub(super) fn seen(&self) -> Seen<'_> {
+    pub(super) fn seen(&self) -> ClusterView<'_> {
         let governing = &self.sets[&self.in_force];
         let nodes = self.nodes.iter().map(|(seed, node)| {
             let is_member = governing.contains(&public(*seed));
-            let facts = Facts {
+            let facts = NodeView {
                 member: member(*seed),
                 stream: if node.up { node.stream } else { 0 },
                 heard: node.up,
@@ -212,7 +214,7 @@ impl World {
             };
             (public(*seed), facts)
         });
-        Seen {
+        ClusterView {
             epochs: self.epochs(),
             nodes: nodes.collect(),
             trust: self.trust,
@@ -376,14 +378,14 @@ impl World {
             .count()
     }
 
-    fn write(&mut self, change: &Change) {
+    fn write(&mut self, change: &RecoveryWrite) {
         match change {
-            Change::Ledger(ledger) => self.memory.ledger = ledger.clone(),
-            Change::Statement(signed) => {
+            RecoveryWrite::Ledger(ledger) => self.memory.ledger = ledger.clone(),
+            RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
                 self.memory.statements.insert(author, (**signed).clone());
             }
-            Change::Record {
+            RecoveryWrite::Record {
                 ballot,
                 draft,
                 acknowledgements,
@@ -411,17 +413,17 @@ impl World {
                 self.signed = Some(number);
                 self.memory.ledger = self.memory.ledger.closed();
             }
-            Change::Propose { members } => {
+            RecoveryWrite::Propose { members } => {
                 let seed_of = |m: &Member| (1..=2 * self.n).find(|s| public(*s) == m.public_key);
                 let seeds: Vec<u8> = members.iter().filter_map(seed_of).collect();
                 self.plan(&seeds);
                 // A quorum lives: it finalises the record.
                 self.carry();
             }
-            Change::Carried(signed) => {
+            RecoveryWrite::Carried(signed) => {
                 self.sets.insert(signed.record.number, validators(signed));
             }
-            Change::Adopt(_) => unreachable!("no node reports a record in this world"),
+            RecoveryWrite::Adopt(_) => unreachable!("no node reports a record in this world"),
         }
     }
 
@@ -438,15 +440,15 @@ impl World {
             let step = registry.step(&self.seen(), self.now);
             self.registry = registry;
             match step {
-                Step::Rest => break,
-                Step::Send(orders) => {
+                RecoveryStep::Rest => break,
+                RecoveryStep::Send(orders) => {
                     for (to, order) in orders {
                         let seed = self.nodes.keys().copied().find(|seed| public(*seed) == to);
                         self.obey(seed.expect("orders go to nodes"), &order);
                     }
                     break;
                 }
-                Step::Write { change, .. } => {
+                RecoveryStep::Write { change, .. } => {
                     self.writes += 1;
                     let crash = self.crash.filter(|(at, _)| *at == self.writes);
                     if crash.is_some_and(|(_, before)| before) {
@@ -487,7 +489,7 @@ impl World {
     }
 
     /// An operator's decision.
-    pub(super) fn recover(&mut self, request: &RecoverRequest) -> Result<(), Refused> {
+    pub(super) fn recover(&mut self, request: &RecoverRequest) -> Result<(), RecoveryRefusal> {
         let fresh = StartId([99; 16]);
         let granted = self.registry.grant(&self.seen(), request, fresh)?;
         self.memory.ledger = granted.ledger.clone();
@@ -496,7 +498,7 @@ impl World {
             self.memory.starts.sort_unstable();
             self.registry.take_over_as(self.memory.starts.clone());
         }
-        self.registry.apply(&Change::Ledger(granted.ledger));
+        self.registry.apply(&RecoveryWrite::Ledger(granted.ledger));
         self.meet_all();
         Ok(())
     }
@@ -568,7 +570,7 @@ impl World {
 
     /// A process of its own on a copy of the store, or the one of before: all nodes that can be reached
     /// meet it.
-    pub(super) fn swap(&mut self, memory: &Memory) {
+    pub(super) fn swap(&mut self, memory: &DurableRecoveryState) {
         self.memory = memory.clone();
         self.registry = Recovery::new(memory.clone(), crate::Timings::PRODUCTION);
         self.meet_all();

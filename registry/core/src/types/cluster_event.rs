@@ -21,7 +21,7 @@ use super::{
     node::Leaving,
     plan::{Need, SeatChange, Waiting},
     reason::{Reason, Removal, Stop},
-    refusal::Welcome,
+    refusal::LabelOrigin,
     text::names,
 };
 use crate::features::{
@@ -33,7 +33,7 @@ use crate::features::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Occurrence {
+pub enum ClusterEvent {
     /// The registry started, and its store knows the chain.
     Started {
         /// Counter of the start.
@@ -80,7 +80,7 @@ pub enum Occurrence {
         /// Number of starts of its data directory.
         incarnation: u64,
         /// How the label of the node was chosen.
-        welcome: Welcome,
+        welcome: LabelOrigin,
     },
     /// The genesis was formed.
     GenesisFormed {
@@ -398,7 +398,7 @@ pub enum Occurrence {
     Waiting(Waiting),
 }
 
-impl Occurrence {
+impl ClusterEvent {
     /// Returns the kind of the event.
     pub fn kind(&self) -> EventKind {
         match self {
@@ -535,7 +535,7 @@ impl Occurrence {
     }
 }
 
-impl fmt::Display for Occurrence {
+impl fmt::Display for ClusterEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CannotHeal { fault } => {

@@ -15,21 +15,26 @@ use crate::{
             lifecycle::{Managed, Starter},
         },
         nodes::{Node, liveness::Verdicts},
-        planner::observed::Place,
-        state::State,
+        planner::observed::ObservedInstance,
+        state::KernelState,
     },
-    types::{instance::Origin, reason::Removal},
+    types::{instance::InstanceOrigin, reason::Removal},
 };
 
 /// A new instance that cannot run is recreated after this time, since it may have outdated settings.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(crate) fn place(state: &State, managed: &Managed, verdicts: &Verdicts, now: Now) -> Place {
+pub(crate) fn place(
+    state: &KernelState,
+    managed: &Managed,
+    verdicts: &Verdicts,
+    now: Now,
+) -> ObservedInstance {
     let label = &managed.record.label;
     let node = state.nodes.node_run_by(label);
     let member = state.is_member(label);
     let origin = managed.record.origin;
-    Place {
+    ObservedInstance {
         label: label.clone(),
         number: managed.record.number,
         hung_since: node
@@ -41,7 +46,7 @@ pub(crate) fn place(state: &State, managed: &Managed, verdicts: &Verdicts, now: 
         member,
         absent: managed.starter() == Starter::Creator,
         has_data: managed.has_data,
-        useless: match !member && origin == Origin::Registry {
+        useless: match !member && origin == InstanceOrigin::Registry {
             true => uselessness(state, managed, node, verdicts, now),
             false => None,
         },
@@ -53,7 +58,7 @@ pub(crate) fn place(state: &State, managed: &Managed, verdicts: &Verdicts, now: 
 /// Returns why an instance that does not vote is useless, if it is: it must not vote, it runs and sends no
 /// reports, or it is a spare that has stalled.
 fn uselessness(
-    state: &State,
+    state: &KernelState,
     managed: &Managed,
     node: Option<&Node>,
     verdicts: &Verdicts,
@@ -84,7 +89,7 @@ fn uselessness(
         if state.conduct.is_muted(&node.record) {
             return Some(Removal::VotesLost);
         }
-        if state.claims.stalled.contains(&node.record.label) {
+        if state.feature_requests.stalled.contains(&node.record.label) {
             return Some(Removal::Stalled);
         }
     }
@@ -106,7 +111,7 @@ fn uselessness(
     // In its turn of an upgrade, a node may convert its data before it reports.
     let is_gone = state.membership.chain().is_some()
         && state
-            .claims
+            .feature_requests
             .excused_until(label)
             .is_none_or(|until| until <= now && managed.record.awaits_stop())
         && managed.is_running()
@@ -120,7 +125,7 @@ fn uselessness(
 /// Whether a validator reports that no known instance runs. An instance whose data was wiped runs a node
 /// of another label; an older copy of the store does not know that, and an instance that seems silent may
 /// be this validator.
-fn has_unplaced_validator(state: &State) -> bool {
+fn has_unplaced_validator(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         let votes = state.membership.has_or_gets_seat(&node.record.public_key);
         votes && node.live.beat.is_some() && state.fleet.managed_of(&node.record).is_none()
@@ -128,7 +133,7 @@ fn has_unplaced_validator(state: &State) -> bool {
 }
 
 /// Returns the nodes that left the set by the operator's decision and still run.
-pub(crate) fn dismissed(state: &State, verdicts: &Verdicts) -> Vec<NodeId> {
+pub(crate) fn dismissed(state: &KernelState, verdicts: &Verdicts) -> Vec<NodeId> {
     let mut dismissed = Vec::new();
     for (label, node) in state.nodes.all() {
         let runs = match state.fleet.managed_of(&node.record) {
@@ -147,7 +152,7 @@ pub(crate) fn dismissed(state: &State, verdicts: &Verdicts) -> Vec<NodeId> {
 }
 
 /// Whether a node says that its chain contradicts a record of the authority.
-pub(crate) fn has_conflict(state: &State, label: &NodeId) -> bool {
+pub(crate) fn has_conflict(state: &KernelState, label: &NodeId) -> bool {
     let beat = state
         .nodes
         .all()

@@ -5,15 +5,15 @@ use std::time::Duration;
 use super::{fences, refusals};
 use crate::{
     Now,
-    kernel::{planner::permits::Brake, state::State},
+    kernel::{planner::permits::Inhibitor, state::KernelState},
     types::reason::Fence,
 };
 
 /// Time in which a node that was stopped can return as a spare, with its data. Its successor would have to copy the state.
 const RETURN_GRACE: Duration = Duration::from_secs(5);
 
-/// Returns the brakes, including those whose timer has expired.
-pub(crate) fn brakes(state: &State, fence: Option<Fence>, now: Now) -> Vec<Brake> {
+/// Returns the inhibitors, including those whose timer has expired.
+pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) -> Vec<Inhibitor> {
     let fleet = &state.fleet;
     let fence = fence.or_else(|| fences::other_chain(state));
     // Validators reject a restored store until its take-over, for which they must run.
@@ -21,9 +21,11 @@ pub(crate) fn brakes(state: &State, fence: Option<Fence>, now: Now) -> Vec<Brake
     let may_restart =
         state.provenance.is_unconfirmed() || fence.as_ref().is_some_and(Fence::needs_restore);
     let fenced = if may_restart && state.holds_lease(now) {
-        Some(Brake::Unconfirmed(fence.unwrap_or(Fence::TakeOverNeeded)))
+        Some(Inhibitor::Unconfirmed(
+            fence.unwrap_or(Fence::TakeOverNeeded),
+        ))
     } else {
-        fence.map(Brake::Fenced)
+        fence.map(Inhibitor::Fenced)
     };
     // The grace period also follows a partition or a suspend, after which a spare has not had the time to report.
     let returns_until = fleet
@@ -35,20 +37,20 @@ pub(crate) fn brakes(state: &State, fence: Option<Fence>, now: Now) -> Vec<Brake
         let head = state.head(now);
         head == chain.document.origin().height() || chain.awaits_first_block(head)
     });
-    let brakes = [
+    let inhibitors = [
         fenced,
         refusals::of_new_nodes(state)
             .cloned()
-            .map(|fault| Brake::CannotHeal { fault }),
+            .map(|fault| Inhibitor::CannotHeal { fault }),
         fleet
             .spawn_not_before()
-            .map(|until| Brake::SpawnPause { until }),
+            .map(|until| Inhibitor::SpawnPause { until }),
         fleet
             .hands_off_until()
-            .map(|until| Brake::GracePeriod { until }),
-        returns_until.map(|until| Brake::SpareMayReturn { until }),
+            .map(|until| Inhibitor::GracePeriod { until }),
+        returns_until.map(|until| Inhibitor::SpareMayReturn { until }),
         fences::no_contact(state).filter(|_| fleet.runs_nodes()),
-        awaits_block.then_some(Brake::FirstBlock),
+        awaits_block.then_some(Inhibitor::FirstBlock),
     ];
-    brakes.into_iter().flatten().collect()
+    inhibitors.into_iter().flatten().collect()
 }

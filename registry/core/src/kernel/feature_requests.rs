@@ -8,9 +8,9 @@ use crate::Now;
 
 /// The claims of all features.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Claims {
+pub(crate) struct FeatureRequests {
     /// A zone whose absence is planned. `observe::cordon` decides how far that is honoured.
-    pub(crate) cordon: Option<ZoneClaim>,
+    pub(crate) cordon: Option<CordonRequest>,
     /// An instance whose stop was ordered for a restart, and is not an operator's.
     pub(crate) restarting: Option<NodeId>,
     /// An instance that is not to be replaced before this time.
@@ -25,14 +25,14 @@ pub(crate) struct Claims {
 
 /// A zone that is about to be switched off, or is returning.
 #[derive(Clone, Debug)]
-pub(crate) struct ZoneClaim {
+pub(crate) struct CordonRequest {
     pub(crate) zone: Zone,
     pub(crate) nodes: Vec<NodeId>,
     /// Whether its seats are to move to other zones.
     pub(crate) drains: bool,
 }
 
-impl Claims {
+impl FeatureRequests {
     /// Returns until when an instance may be away without being replaced.
     pub(crate) fn excused_until(&self, instance: &NodeId) -> Option<Now> {
         self.excused

@@ -14,7 +14,7 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    kernel::membership::chain::Chain,
+    kernel::membership::chain::TrackedChain,
     mutant,
     types::{
         effect::Output,
@@ -63,7 +63,7 @@ impl Certificates {
     }
 
     /// Returns the highest certificate, unless an operator has given up its timeline.
-    pub(crate) fn highest(&self, chain: &Chain) -> Option<&CommitCertificate> {
+    pub(crate) fn highest(&self, chain: &TrackedChain) -> Option<&CommitCertificate> {
         let highest = self
             .highest
             .as_ref()
@@ -84,7 +84,11 @@ impl Certificates {
     }
 
     /// Returns the newest certificate with a key's precommit. A node of release 0.5 checks nothing else.
-    pub(crate) fn signed_by(&self, chain: &Chain, key: &PublicKey) -> Option<&CommitCertificate> {
+    pub(crate) fn signed_by(
+        &self,
+        chain: &TrackedChain,
+        key: &PublicKey,
+    ) -> Option<&CommitCertificate> {
         let ends = self
             .ends
             .range(chain.timeline()..)
@@ -115,7 +119,7 @@ impl Certificates {
     /// Handles the certificates in a trusted node's heartbeat: that of its head, and those that were wanted.
     pub(crate) fn heartbeat(
         &mut self,
-        chain: &Chain,
+        chain: &TrackedChain,
         key: PublicKey,
         head: Option<CommitCertificate>,
         ends: Vec<CommitCertificate>,
@@ -132,7 +136,7 @@ impl Certificates {
     }
 
     /// Notes the epochs that have ended since the last call. A recovery's record is its own proof.
-    pub(crate) fn review(&mut self, chain: &Chain) {
+    pub(crate) fn review(&mut self, chain: &TrackedChain) {
         for (set, successor) in chain.ended_since(self.reviewed) {
             if successor.record.kind.is_planned()
                 && !self.ends.get(&set.epoch()).is_some_and(|end| end.is_last)
@@ -146,7 +150,7 @@ impl Certificates {
     /// Takes a higher certificate. Only the validators in force prove anything: retired keys may have been stolen.
     pub(crate) fn raise(
         &mut self,
-        chain: &Chain,
+        chain: &TrackedChain,
         certificate: Option<CommitCertificate>,
         out: &mut Output,
     ) {
@@ -191,7 +195,7 @@ impl Certificates {
     /// Takes a node's answer. The highest one counts as the last once more nodes have answered than may lie.
     fn note_end(
         &mut self,
-        chain: &Chain,
+        chain: &TrackedChain,
         key: PublicKey,
         answer: CommitCertificate,
         out: &mut Output,
@@ -227,7 +231,7 @@ impl Certificates {
     }
 
     /// Compares a node's head with what is known of its epoch.
-    fn judge(&self, chain: &Chain, head: &CommitCertificate) -> Option<Contradiction> {
+    fn judge(&self, chain: &TrackedChain, head: &CommitCertificate) -> Option<Contradiction> {
         let (epoch, timeline) = (head.epoch, chain.timeline());
         let copy = Frontier::from(head).on(timeline);
         let contradicts = |known: Frontier| known.on(timeline).compare(&copy) == Gap::Fork;

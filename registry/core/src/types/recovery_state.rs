@@ -12,7 +12,7 @@ use crate::mutant;
 
 /// A recovery that is under way: a start of the registry that finds it continues it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Intent {
+pub struct RecoveryIntent {
     /// Ballot of the attempt.
     pub ballot: Ballot,
     /// All epochs up to this one are to be sealed.
@@ -32,7 +32,7 @@ pub struct Intent {
 /// Where a store comes from. Only the chain's own may seal, replace or delete: any other may be older than the chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Provenance {
+pub enum StoreProvenance {
     /// The store formed the genesis, or has taken over.
     #[default]
     Own,
@@ -42,7 +42,7 @@ pub enum Provenance {
     Adopted,
 }
 
-impl Provenance {
+impl StoreProvenance {
     /// Whether the registry may only start nodes.
     pub fn is_unconfirmed(self) -> bool {
         self != Self::Own && !mutant!(RestoredActs)
@@ -51,9 +51,9 @@ impl Provenance {
 
 /// Intent and ballots: one value, replaced as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ledger {
+pub struct BallotState {
     /// The recovery under way.
-    pub intent: Option<Intent>,
+    pub intent: Option<RecoveryIntent>,
     /// The highest ballot of each start that is known to have opened one.
     pub ballots: Vec<Ballot>,
     /// Set when an attempt was given up whose members may be sealed up to this epoch: they vote again once
@@ -64,13 +64,13 @@ pub struct Ledger {
     pub approvals: Vec<Approval>,
     /// Where the store comes from.
     #[serde(default)]
-    pub provenance: Provenance,
+    pub provenance: StoreProvenance,
     /// Whether it counts as restored because it was found to lack writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost_writes: bool,
 }
 
-impl Ledger {
+impl BallotState {
     /// Returns the newest ballot.
     pub fn newest(&self) -> Option<Ballot> {
         self.ballots.iter().max().copied()
@@ -100,7 +100,7 @@ impl Ledger {
     }
 
     /// Returns this ledger with an attempt opened and its ballot recorded.
-    pub fn with(&self, intent: Intent) -> Self {
+    pub fn with(&self, intent: RecoveryIntent) -> Self {
         let mut ledger = self.clone();
         ledger.note(intent.ballot);
         ledger.intent = Some(intent);
@@ -129,11 +129,11 @@ impl Ledger {
 
 /// The durable state of recoveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
+pub struct DurableRecoveryState {
     /// All starts of the store, oldest first; the last one is this process.
     pub starts: Vec<RegistryStart>,
     /// Intent and ballots.
-    pub ledger: Ledger,
+    pub ledger: BallotState,
     /// The last statement of each sealed member. Statements stay usable when their authors are lost.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
 }

@@ -16,20 +16,20 @@ pub(super) type Client = Option<IpAddr>;
 
 /// A fixed number of places.
 #[derive(Debug)]
-pub(super) struct Places(Mutex<Waiting>);
+pub(super) struct FairSemaphore(Mutex<Waiting>);
 
 /// Calls that wait. There are never more than open connections, each of which has one call at a time.
 #[derive(Debug)]
 struct Waiting {
     free: usize,
-    calls: BTreeMap<Client, VecDeque<oneshot::Sender<Place>>>,
+    calls: BTreeMap<Client, VecDeque<oneshot::Sender<FairPermit>>>,
     /// Whose call got the last place that was passed on.
     last: Client,
 }
 
 impl Waiting {
     /// Takes the next call: the oldest one of the address after the last.
-    fn next(&mut self) -> Option<oneshot::Sender<Place>> {
+    fn next(&mut self) -> Option<oneshot::Sender<FairPermit>> {
         let later = self.calls.range((Excluded(self.last), Unbounded)).next();
         let (client, _) = later.or_else(|| self.calls.iter().next())?;
         let client = *client;
@@ -43,7 +43,7 @@ impl Waiting {
     }
 }
 
-impl Places {
+impl FairSemaphore {
     /// Returns so many places.
     pub(super) fn new(free: usize) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Waiting {
@@ -54,13 +54,13 @@ impl Places {
     }
 
     /// Waits for a place.
-    pub(super) async fn take(self: &Arc<Self>, client: Client) -> Place {
+    pub(super) async fn take(self: &Arc<Self>, client: Client) -> FairPermit {
         let given = {
             let mut waiting = self.0.lock();
             if waiting.free > 0 {
                 waiting.free -= 1;
                 waiting.last = client;
-                return Place(Some(Arc::clone(self)));
+                return FairPermit(Some(Arc::clone(self)));
             }
             let (sender, given) = oneshot::channel();
             waiting.calls.entry(client).or_default().push_back(sender);
@@ -72,11 +72,13 @@ impl Places {
     }
 
     /// Takes at most so many places that are free. There are none while a call waits.
-    pub(super) fn take_free(self: &Arc<Self>, most: usize) -> Vec<Place> {
+    pub(super) fn take_free(self: &Arc<Self>, most: usize) -> Vec<FairPermit> {
         let mut waiting = self.0.lock();
         let count = waiting.free.min(most);
         waiting.free -= count;
-        (0..count).map(|_| Place(Some(Arc::clone(self)))).collect()
+        (0..count)
+            .map(|_| FairPermit(Some(Arc::clone(self))))
+            .collect()
     }
 
     /// Gives a place to the next call that still waits for it.
@@ -89,7 +91,7 @@ impl Places {
                 next
             };
             let Some(next) = next else { return };
-            match next.send(Place(Some(Arc::clone(&self)))) {
+            match next.send(FairPermit(Some(Arc::clone(&self)))) {
                 Ok(()) => return,
                 // Its client is gone.
                 Err(mut place) => place.0 = None,
@@ -100,9 +102,9 @@ impl Places {
 
 /// A place, passed on when it is dropped.
 #[derive(Debug)]
-pub(super) struct Place(Option<Arc<Places>>);
+pub(super) struct FairPermit(Option<Arc<FairSemaphore>>);
 
-impl Drop for Place {
+impl Drop for FairPermit {
     fn drop(&mut self) {
         if let Some(places) = self.0.take() {
             places.pass_on();
@@ -119,17 +121,17 @@ mod tests {
 
     use super::*;
 
-    type Call = Pin<Box<dyn Future<Output = Place>>>;
+    type Call = Pin<Box<dyn Future<Output = FairPermit>>>;
 
     /// A call that asked for a place.
-    fn call(places: &Arc<Places>, number: u8) -> (Call, Option<Place>) {
+    fn call(places: &Arc<FairSemaphore>, number: u8) -> (Call, Option<FairPermit>) {
         let (places, client) = (Arc::clone(places), Some([10, 0, 0, number].into()));
         let mut call: Call = Box::pin(async move { places.take(client).await });
         let place = place(&mut call);
         (call, place)
     }
 
-    fn place(call: &mut Call) -> Option<Place> {
+    fn place(call: &mut Call) -> Option<FairPermit> {
         match call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(place) => Some(place),
             Poll::Pending => None,
@@ -138,7 +140,7 @@ mod tests {
 
     #[test]
     fn each_address_has_its_turn() {
-        let places = Places::new(1);
+        let places = FairSemaphore::new(1);
         let (_, mut held) = call(&places, 1);
         assert!(held.is_some());
         let mut calls: Vec<(u8, Call)> = [1, 1, 1, 2, 3, 2]
@@ -158,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_client_that_is_gone_leaves_its_place_to_others() {
-        let places = Places::new(1);
+        let places = FairSemaphore::new(1);
         let (_, held) = call(&places, 1);
         let (gone, _) = call(&places, 2);
         let (mut stays, _) = call(&places, 3);

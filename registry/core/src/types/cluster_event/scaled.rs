@@ -9,7 +9,7 @@ use crate::types::text::names;
 /// Smallest number of validators that tolerates the loss of one.
 const BEARS_ONE_LOSS: usize = 4;
 
-/// Writes [`Occurrence::Scaled`](super::Occurrence::Scaled).
+/// Writes [`ClusterEvent::Scaled`](super::ClusterEvent::Scaled).
 pub(super) fn describe(
     f: &mut fmt::Formatter<'_>,
     have: usize,

@@ -8,7 +8,7 @@ use axolotl_common::{
     CommitCertificate, Epoch, Frontier, Gap, Hash, Height, PublicKey, registry_api::ArchiveEnd,
 };
 
-use crate::{Now, kernel::membership::chain::Chain, mutant};
+use crate::{Now, kernel::membership::chain::TrackedChain, mutant};
 
 /// Most archives that are remembered. Each has an archiver of its own, and a site has one or two.
 pub(crate) const MAX_ARCHIVES: usize = 8;
@@ -93,7 +93,7 @@ impl Archives {
     }
 
     /// Returns an archive that has passed the store's epoch.
-    pub(crate) fn ahead_of(&self, chain: &Chain) -> Option<&ArchiveEnd> {
+    pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&ArchiveEnd> {
         self.ends.values().find(|end| {
             has_passed(end, chain, chain.validators.epoch()) && !mutant!(LaterArchiveIgnored)
         })
@@ -108,7 +108,7 @@ impl Archives {
     /// The store may be too old to know that validator.
     pub(crate) fn unverified(
         &self,
-        chain: &Chain,
+        chain: &TrackedChain,
         key: &PublicKey,
     ) -> impl Iterator<Item = &CommitCertificate> {
         let ends = self
@@ -131,7 +131,7 @@ impl Archives {
 }
 
 /// Whether an archive shows that an epoch of this site has ended.
-pub(crate) fn has_passed(end: &ArchiveEnd, chain: &Chain, epoch: Epoch) -> bool {
+pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -> bool {
     let copy = Frontier {
         timeline: (epoch <= chain.validators.epoch()).then(|| chain.timeline()),
         ..Frontier::new(epoch, Height(0))
