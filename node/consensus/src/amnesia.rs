@@ -1,13 +1,21 @@
-//! The amnesia check: before its first signature a validator asks the others for the highest of its own votes that
-//! they hold. A vote above its log means that the log was rolled back.
+//! The amnesia check, which keeps a validator whose consensus log has lost votes from signing votes
+//! that contradict them.
 //!
-//! Nodes answer from their logs, even before their own check has passed, so a restart of the whole cluster cannot
-//! deadlock. An unfit node may have lost votes: what it holds is evidence, but its answer does not count. The required
-//! number of answers, min(n-1, n-q+1), intersects every quorum that may have included the lost votes. The check is best
-//! effort: a rollback that nobody can detect counts as one byzantine validator.
+//! Before its first signature, a validator asks the other validators for the highest vote of its
+//! key that they hold. If its log lacks such a vote, the log was rolled back, and the validator is
+//! *unfit*: it must not sign.
 //!
-//! A loss is kept on disk as [`Amnesia`]. Once the node holds a final block above it, the check runs again, and the node is fit if
-//! nobody has a vote of its key for that block or a later one. A key that still signs elsewhere never passes.
+//! With n validators and a quorum of q, the check needs min(n-1, n-q+1) answers. That many
+//! validators intersect every quorum that may have included the lost votes. Nodes answer from their
+//! logs even before their own check has passed, so a restart of the whole cluster cannot deadlock.
+//! An unfit node may have lost votes itself. A vote that it shows is still evidence, but its answer
+//! does not count towards the required number.
+//!
+//! The check is best effort: a rollback that nobody can detect counts as one Byzantine validator.
+//!
+//! A known loss is stored on disk as [`Amnesia`]. Once the node holds a final block above the loss,
+//! the check runs again. The node is then fit if nobody has a vote of its key for that block or a
+//! later one. So the check never passes while another process still signs with the same key.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +24,7 @@ use std::{
 
 use axolotl_common::{
     CommitCertificate, Epoch, Frontier, Height, PublicKey, QuorumRule, Round, ValidatorSet,
-    VoteKind,
+    VoteKind, sim_assert,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -27,41 +35,45 @@ use crate::{
     mutant,
 };
 
-/// Time after which the check stops waiting with `quorum: majority`.
+/// How long the check waits for answers under `quorum: majority`, unless a loss is known. Under
+/// that rule the check can need more running validators than a quorum does, so waiting for ever
+/// would halt a chain that could make progress.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node knows that its log has lost. It outlasts a restart, after which the witnesses may be gone.
+/// What a node knows that its consensus log has lost. This is stored on disk, because the peers
+/// that exposed the loss may be gone after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Amnesia {
-    /// Votes that the log lacks, or may lack.
+    /// The votes that the log lacks, or may lack.
     pub votes: Option<LostVotes>,
     /// The highest epoch whose seal the log lacks.
     pub seal: Option<Epoch>,
 }
 
-/// Votes that a log lacks, or may lack.
+/// A node's own votes that its log lacks, or may lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct LostVotes {
-    /// The highest position that is known to be affected.
+    /// The highest epoch and height that the loss is known to affect.
     pub up_to: (Epoch, Height),
-    /// How the loss became known.
+    /// The strongest evidence of the loss.
     pub sign: LossSign,
 }
 
-/// Evidence of a loss, the weakest first.
+/// Evidence that a log has lost votes, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum LossSign {
-    /// The log ends before the node's precommit for its head. What is left replays correctly, so the node is also fit again if
-    /// every other validator answers, and none holds a later vote.
+    /// The log ends before the node's own precommit for its head block. The rest of the log replays
+    /// correctly, so the node need not wait for a later block: it is also fit again if every other
+    /// validator answers and none holds a later vote.
     ShortLog,
-    /// Records of an undecided height are unreadable.
+    /// Log records of an undecided height are unreadable.
     Hole,
-    /// Somebody holds a vote that the log lacks.
+    /// A peer or a certificate holds a vote of this node that the log lacks.
     Vote,
 }
 
 impl LostVotes {
-    /// Returns the loss that a vote proves.
+    /// Returns the loss that is proved by a vote which the log lacks.
     pub(crate) fn of(signed: &SignedVote) -> Self {
         Self {
             up_to: (signed.vote.epoch, signed.vote.height),
@@ -69,7 +81,7 @@ impl LostVotes {
         }
     }
 
-    /// Returns the loss that covers both.
+    /// Combines two losses into one with the higher position and the stronger evidence.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             up_to: self.up_to.max(other.up_to),
@@ -78,234 +90,317 @@ impl LostVotes {
     }
 }
 
-/// A peer's answer to the check.
+/// A peer's answer to this node's amnesia check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Testimony {
     /// The peer, authenticated by its connection.
     pub from: PublicKey,
-    /// The highest vote of this node that it holds.
+    /// The highest vote of this node that the peer holds.
     pub vote: Option<SignedVote>,
-    /// Its head. After a restart it knows no votes below, so the answer counts only for later heights.
+    /// The height of the peer's head. A peer that has restarted no longer knows the votes up to its
+    /// head, so the answer counts only for later heights.
     pub head: Height,
-    /// Whether it may have lost votes itself.
+    /// Whether the peer may have lost votes itself.
     pub is_unfit: bool,
 }
 
-/// How far a log reaches, for one key.
+/// How far a node's own votes reach in its consensus log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The lowest height that is not decided, and its epoch. Votes below cannot matter.
+    /// The height and epoch from which the log must hold all of the node's votes. Lower heights are
+    /// decided, so a lost vote for one of them does no harm.
     pub base: (Height, Epoch),
-    /// The key's highest vote in the log.
+    /// The node's highest vote in the log.
     pub own: Option<SignedVote>,
 }
 
 impl LogEnd {
-    /// Whether the log should contain this vote of its key, and lacks it.
-    pub fn lacks(&self, vote: &SignedVote) -> bool {
-        let vote = &vote.vote;
-        let (height, epoch) = self.base;
-        if vote.epoch < epoch || (vote.height, vote.epoch) < (height, epoch) {
+    /// Returns whether the log should contain this vote of the node's key, but does not.
+    pub fn lacks(&self, signed: &SignedVote) -> bool {
+        let vote = &signed.vote;
+
+        // A vote of an earlier epoch is irrelevant even at a greater height, because a forced
+        // recovery may continue the chain from a lower block.
+        let (_, first_epoch) = self.base;
+        if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.base {
             return false;
         }
-        match self.own {
-            Some(own) if own.vote.position() == vote.position() => own.vote != *vote,
-            Some(own) => vote.position() > own.vote.position(),
-            None => true,
+
+        let Some(highest_logged) = self.own else {
+            return true;
+        };
+        if vote.position() == highest_logged.vote.position() {
+            // A different vote for the same round and step cannot have come from this log.
+            *vote != highest_logged.vote
+        } else {
+            vote.position() > highest_logged.vote.position()
         }
     }
 }
 
-/// State of the check.
+/// The progress of the amnesia check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
-    /// It waits for the answers of fit validators.
+enum AmnesiaPhase {
+    /// The check waits for enough answers from fit validators.
     #[default]
     Asking,
-    /// It waits for the answers of all: see [`LossSign::ShortLog`].
+    /// The check waits for the answers of all other validators: see [`LossSign::ShortLog`].
     AskingAll,
-    /// It waits for a final block above the loss.
+    /// Votes are lost. The node follows the chain until it holds a final block above the loss.
     Following,
     /// The validator may sign.
     Passed,
-    /// A foreign vote appeared after the check had passed. Two processes with one key would recover together, so this lasts until
-    /// a restart.
+    /// A vote that the log lacks appeared after the check had passed, so another process may be
+    /// signing with this key. Only a restart ends this phase. Otherwise both processes would stop
+    /// signing, pass the check again, and resume together.
     Barred,
 }
 
-/// The check.
+/// The state of this node's amnesia check. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct AmnesiaCheck {
     since: Now,
+    /// How far the node's own votes reached when the check started.
     end: LogEnd,
-    /// The lowest head that each peer named, by peer and whether it was unfit then.
+    /// The lowest head height in each peer's answers. The key is the peer, and whether it was unfit
+    /// when it answered.
     answered: BTreeMap<(PublicKey, bool), Height>,
-    stage: Stage,
+    stage: AmnesiaPhase,
+    /// The loss that keeps the node unfit until the check passes.
     lost: Option<LostVotes>,
 }
 
 impl AmnesiaCheck {
     /// Creates the check of a process that has just started.
-    pub(crate) fn new(now: Now, end: LogEnd, lost: Option<LostVotes>) -> Self {
-        let stage = match lost.map(|lost| lost.sign) {
-            None => Stage::Asking,
-            Some(LossSign::ShortLog) => Stage::AskingAll,
-            Some(LossSign::Hole | LossSign::Vote) => Stage::Following,
+    pub(crate) fn new(now: Now, log_end: LogEnd, known_loss: Option<LostVotes>) -> Self {
+        let phase = match known_loss.map(|loss| loss.sign) {
+            None => AmnesiaPhase::Asking,
+            Some(LossSign::ShortLog) => AmnesiaPhase::AskingAll,
+            Some(LossSign::Hole | LossSign::Vote) => AmnesiaPhase::Following,
         };
+
         Self {
             since: now,
-            end,
+            end: log_end,
             answered: BTreeMap::new(),
-            stage,
-            lost,
+            stage: phase,
+            lost: known_loss,
         }
     }
 
-    /// Returns the loss for which the node is unfit.
+    /// Returns the loss that makes the node unfit, if there is one.
     pub(crate) fn lost(&self) -> Option<LostVotes> {
         self.lost
     }
 
-    /// Whether answers can make the node fit now.
+    /// Returns whether the check is waiting for answers, so that enough of them would let it pass.
     pub(crate) fn is_asking(&self) -> bool {
-        matches!(self.stage, Stage::Asking | Stage::AskingAll)
+        matches!(self.stage, AmnesiaPhase::Asking | AmnesiaPhase::AskingAll)
     }
 
-    /// Notes a verified vote of this node that its log lacks.
+    /// Makes the node unfit, because its log lacks this vote. The caller has verified that the
+    /// node's key signed the vote.
     pub(crate) fn note_lost(&mut self, vote: &SignedVote) {
-        let more = LostVotes::of(vote);
-        self.lost = Some(self.lost.map_or(more, |lost| lost.and(more)));
+        let new_loss = LostVotes::of(vote);
+        self.lost = Some(self.lost.map_or(new_loss, |known| known.and(new_loss)));
+
         self.stage = match self.stage {
-            Stage::Passed | Stage::Barred => Stage::Barred,
-            _ => Stage::Following,
+            AmnesiaPhase::Passed | AmnesiaPhase::Barred => AmnesiaPhase::Barred,
+            _ => AmnesiaPhase::Following,
         };
     }
 
-    /// Starts the check again if the head lies above the loss.
+    /// Starts the check again once the chain's head is above the known loss.
     pub(crate) fn note_head(&mut self, now: Now, head: &CommitCertificate) {
-        let is_above =
-            |LostVotes {
-                 up_to: (epoch, height),
-                 ..
-             }| Frontier::from(head).is_beyond(&Frontier::new(epoch, height));
-        if matches!(self.stage, Stage::Following | Stage::AskingAll)
-            && self.lost.is_some_and(is_above)
-            && !mutant!(UnfitForGood)
-        {
-            let end = LogEnd {
+        let Some(loss) = self.lost else {
+            return;
+        };
+
+        let (lost_epoch, lost_height) = loss.up_to;
+        let loss_position = Frontier::new(lost_epoch, lost_height);
+        let is_head_above_loss = Frontier::from(head).is_beyond(&loss_position);
+        let may_start_again = matches!(
+            self.stage,
+            AmnesiaPhase::Following | AmnesiaPhase::AskingAll
+        );
+
+        if may_start_again && is_head_above_loss && !mutant!(UnfitForGood) {
+            // This node has not voted since the loss. Any vote of its key for the head or a later
+            // block therefore shows a greater loss, or another process with the same key.
+            let log_end = LogEnd {
                 base: (head.height, head.epoch),
                 own: None,
             };
+
+            // Ask like a node without a loss, but stay unfit until the new check has passed.
             *self = Self {
                 lost: self.lost,
-                ..Self::new(now, end, None)
+                ..Self::new(now, log_end, None)
             };
         }
     }
 
-    /// Counts an answer that exposes nothing.
-    pub(crate) fn answer(&mut self, testimony: &Testimony) {
-        if self.is_asking() {
-            let is_unfit = testimony.is_unfit && !mutant!(UnfitAnswerCounted);
-            let head = self.answered.entry((testimony.from, is_unfit));
-            let head = head.or_insert(testimony.head);
-            *head = testimony.head.min(*head);
+    /// Records a peer's answer. The caller must first check whether the log lacks the vote in it.
+    pub(crate) fn answer(&mut self, answer: &Testimony) {
+        if !self.is_asking() {
+            return;
         }
+
+        // An answer counts for all heights above the peer's head, so the lowest head covers most.
+        let is_unfit = answer.is_unfit && !mutant!(UnfitAnswerCounted);
+        let lowest_head = self
+            .answered
+            .entry((answer.from, is_unfit))
+            .or_insert(answer.head);
+        *lowest_head = answer.head.min(*lowest_head);
     }
 
-    /// Returns whether the log should contain a vote of this node and lacks it. `last` is the highest that it has logged by now.
-    pub(crate) fn is_above_log(&self, last: Option<SignedVote>, vote: &SignedVote) -> bool {
-        let own = match self.stage {
-            Stage::Passed | Stage::Barred => last,
+    /// Returns whether the log should contain this vote of the node's key, but does not.
+    /// `last_logged` is the highest vote that the node has logged so far.
+    pub(crate) fn is_above_log(&self, last_logged: Option<SignedVote>, vote: &SignedVote) -> bool {
+        // The node signs new votes only after the check has passed. Until then, its votes end where
+        // they did when the check started.
+        let highest_own_vote = match self.stage {
+            AmnesiaPhase::Passed | AmnesiaPhase::Barred => last_logged,
             _ => self.end.own,
         };
-        LogEnd { own, ..self.end }.lacks(vote)
+
+        let log_end = LogEnd {
+            own: highest_own_vote,
+            ..self.end
+        };
+        log_end.lacks(vote)
     }
 
-    /// Returns whether this validator may sign at a height now.
-    pub(crate) fn may_sign(&mut self, now: Now, me: &PublicKey, start: &HeightStart) -> bool {
-        if self.is_asking() {
-            let set = &start.validators;
-            let (n, asks_all) = (set.len(), self.stage == Stage::AskingAll);
-            let wanted = if asks_all {
-                n - 1
-            } else {
-                (n - 1).min(n - set.quorum() + 1)
-            };
-            let covers = |key: PublicKey, is_unfit| {
-                let head = self.answered.get(&(key, is_unfit));
-                head.is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
-            };
-            let keys = set.members().iter().map(|member| member.public_key);
-            let answers = keys
-                .filter(|key| {
-                    key != me && (covers(*key, false) || (asks_all && covers(*key, true)))
-                })
-                .count();
-            let has_timed_out = set.rule() == QuorumRule::Majority
-                && self.lost.is_none()
-                && now.saturating_sub(self.since) >= MAJORITY_TIMEOUT;
-            if answers < wanted && has_timed_out {
-                tracing::warn!(
-                    answers,
-                    wanted,
-                    "amnesia check abandoned after 5 s, as the majority rule allows; voting based on the local log"
-                );
-            }
-            if answers >= wanted || has_timed_out {
-                (self.stage, self.lost) = (Stage::Passed, None);
-            }
+    /// Returns whether this validator may sign at the height of `start`. Lets the check pass first,
+    /// if it has enough answers for that height or has timed out.
+    pub(crate) fn may_sign(&mut self, now: Now, own_key: &PublicKey, start: &HeightStart) -> bool {
+        sim_assert!(
+            self.stage != AmnesiaPhase::Passed || self.lost.is_none(),
+            "a check that has passed knows of no lost votes"
+        );
+
+        if !self.is_asking() {
+            return self.stage == AmnesiaPhase::Passed;
         }
-        self.stage == Stage::Passed
+
+        let required_answers = self.required_answers(&start.validators);
+        let answers = self.count_answers(own_key, start);
+
+        if answers < required_answers {
+            // A node that knows of a loss never gives up waiting: it might contradict a lost vote.
+            let may_time_out =
+                start.validators.rule() == QuorumRule::Majority && self.lost.is_none();
+            let has_timed_out = may_time_out && now.saturating_sub(self.since) >= MAJORITY_TIMEOUT;
+            if !has_timed_out {
+                return false;
+            }
+
+            tracing::warn!(
+                answers,
+                wanted = required_answers,
+                "amnesia check abandoned after 5 s, as the majority rule allows; voting based on the local log"
+            );
+        }
+
+        self.stage = AmnesiaPhase::Passed;
+        self.lost = None;
+        true
+    }
+
+    /// Returns how many of the other validators must answer before the check passes.
+    fn required_answers(&self, validators: &ValidatorSet) -> usize {
+        let other_validators = validators.len() - 1;
+        if self.stage == AmnesiaPhase::AskingAll {
+            return other_validators;
+        }
+
+        let enough_to_intersect_every_quorum = validators.len() - validators.quorum() + 1;
+        other_validators.min(enough_to_intersect_every_quorum)
+    }
+
+    /// Returns how many of the other validators have given an answer that counts at this height.
+    fn count_answers(&self, own_key: &PublicKey, start: &HeightStart) -> usize {
+        // A peer whose head is at or above this height may have forgotten the height's votes.
+        let has_answered = |peer: PublicKey, was_unfit: bool| {
+            self.answered
+                .get(&(peer, was_unfit))
+                .is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
+        };
+
+        // An unfit peer may have lost votes itself, so its answer counts only if all must answer.
+        let counts_unfit_peers = self.stage == AmnesiaPhase::AskingAll;
+        let has_counted_answer = |peer: PublicKey| {
+            let answered_while_fit = has_answered(peer, false);
+            answered_while_fit || (counts_unfit_peers && has_answered(peer, true))
+        };
+
+        start
+            .validators
+            .members()
+            .iter()
+            .map(|member| member.public_key)
+            .filter(|key| key != own_key && has_counted_answer(*key))
+            .count()
     }
 }
 
-/// The highest vote of each validator that this node has received, to answer the checks of others.
+/// The highest vote that this node has received from each validator. The node answers the amnesia
+/// checks of other validators with these votes.
 #[derive(Debug, Default)]
 pub(crate) struct HighestVotes {
     votes: BTreeMap<PublicKey, SignedVote>,
-    /// Validators of the epoch before the one in force: a validator that was replaced may come back with an older
-    /// copy of its volume, and still consider that epoch in force.
+    /// The validators of the previous epoch. Their votes are kept too, because a replaced validator
+    /// may return with an old copy of its volume, and believe that its epoch is still in force.
     former: BTreeSet<PublicKey>,
 }
 
 impl HighestVotes {
-    /// Notes an authenticated vote of a validator.
-    pub(crate) fn note(&mut self, vote: &SignedVote) {
-        let place =
-            |vote: &SignedVote| -> (Height, Epoch, Round, VoteKind) { vote.vote.position() };
-        let known = self.votes.entry(vote.vote.validator).or_insert(*vote);
-        if place(vote) > place(known) {
-            *known = *vote;
+    /// Keeps an authenticated vote if it is the highest of its validator so far.
+    pub(crate) fn note(&mut self, signed: &SignedVote) {
+        let highest = self.votes.entry(signed.vote.validator).or_insert(*signed);
+        if signing_order(signed) > signing_order(highest) {
+            *highest = *signed;
         }
     }
 
-    pub(crate) fn of(&self, key: &PublicKey) -> Option<&SignedVote> {
-        self.votes.get(key)
+    /// Returns the highest vote of this validator.
+    pub(crate) fn of(&self, validator: &PublicKey) -> Option<&SignedVote> {
+        self.votes.get(validator)
     }
 
-    /// Returns all of these votes, by voter.
+    /// Returns the highest vote of every validator, ordered by the validators' keys.
     pub(crate) fn all(&self) -> impl Iterator<Item = &SignedVote> {
         self.votes.values()
     }
 
-    /// Drops votes of validators that are neither in the epoch in force nor in the one before it: bounds the map by
-    /// the size of two sets. `previous` is given where an epoch starts.
-    pub(crate) fn retain(&mut self, start: &ValidatorSet, previous: Option<&ValidatorSet>) {
+    /// Drops the votes of all but the current and the previous validators, which bounds the map by
+    /// the size of two sets. The caller passes `previous` only at the first height of an epoch.
+    pub(crate) fn retain(&mut self, current: &ValidatorSet, previous: Option<&ValidatorSet>) {
         if let Some(previous) = previous {
-            let members = previous.members().iter();
-            self.former = members.map(|member| member.public_key).collect();
+            self.former = previous
+                .members()
+                .iter()
+                .map(|member| member.public_key)
+                .collect();
         }
-        let former = &self.former;
+
+        let previous_validators = &self.former;
         self.votes
-            .retain(|key, _| start.contains(key) || former.contains(key));
+            .retain(|key, _| current.contains(key) || previous_validators.contains(key));
     }
 }
 
-/// Returns the highest vote of each validator in a log: the answers of a node whose consensus has not started.
-pub fn highest_votes(records: &[LogRecord]) -> BTreeMap<PublicKey, SignedVote> {
+/// Returns the sort key that decides which of a validator's votes is the highest.
+fn signing_order(signed: &SignedVote) -> (Height, Epoch, Round, VoteKind) {
+    signed.vote.position()
+}
+
+/// Returns the highest vote of each validator in a consensus log. A node answers amnesia checks
+/// with these votes until its own consensus has started.
+pub fn highest_votes(log_records: &[LogRecord]) -> BTreeMap<PublicKey, SignedVote> {
     let mut highest = HighestVotes::default();
-    for record in records {
+    for record in log_records {
         if let LogEntry::Vote(vote) = &record.entry {
             highest.note(vote);
         }

@@ -1,54 +1,60 @@
-//! Received votes: the last height of each validator for which its vote arrived.
+//! Tracks which validators take part in consensus, by the votes that arrive from each of them.
 //!
-//! A commit certificate contains only the first quorum of signatures, so a distant validator may be in none although
-//! it votes at every height. What counts here is the *arrival* of a vote, for a block or for nil, received directly
-//! or relayed, until [`LATE_HEIGHTS`] heights after the vote's height, or until [`LATE_VOTE_MAX`] after that height
-//! ended, whichever is later: a chain of twenty blocks per second is several heights further by the time that an
-//! honest vote has crossed an ocean.
+//! Commit certificates cannot tell this. A certificate contains only the first quorum of
+//! signatures, so a distant validator may be in none although it votes at every height. And a vote
+//! inside a certificate only shows that another node received it, so such votes do not count.
 //!
-//! A validator is *missing* from the moment at which a vote of another one arrives for a height above its last one.
-//! So no validator is missing on an idle chain, where nobody votes for seconds, or after this node was cut off and
-//! catches up. Votes inside certificates do not count: they only show that another node received them.
+//! What counts is the *arrival* of a vote, for a block or for nil, directly or relayed. A vote may
+//! arrive up to [`MAX_LATE_HEIGHTS`] heights after its own height, or up to [`LATE_VOTE_TIMEOUT`]
+//! after that height ended, whichever is later. Heights alone would be too strict: a chain of
+//! twenty blocks per second advances several heights while an honest vote crosses an ocean.
+//!
+//! A validator is *missing* from the moment at which another validator's vote arrives for a height
+//! above its own last vote. So no validator is missing on an idle chain, where nobody votes for
+//! seconds, or while this node catches up after it was cut off.
+//!
+//! A validator is *silent* if no vote has arrived from it for so long that it may be replaced.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
-use axolotl_common::{Epoch, Height, PublicKey, ValidatorSet};
+use axolotl_common::{Epoch, Height, PublicKey, ValidatorSet, sim_assert};
 
 use crate::{input::Now, message::SignedVote};
 
-/// A vote counts while the present height is at most this many above the vote's height.
-const LATE_HEIGHTS: u64 = 2;
-/// On a fast chain a vote counts for this time after its height ended. More than a round trip around the globe under
-/// load; far less than the time after which a validator is silent.
-const LATE_VOTE_MAX: Duration = Duration::from_secs(1);
-/// Heights whose end is remembered. A chain decides fewer in [`LATE_VOTE_MAX`]; beyond this number the oldest are
-/// dropped and only [`LATE_HEIGHTS`] applies to them.
+/// A vote counts while the current height is at most this far above the vote's height.
+const MAX_LATE_HEIGHTS: u64 = 2;
+/// A vote also counts for this long after its height ended. This is more than a round trip around
+/// the globe under load, and far less than [`CONNECTED_SILENCE_TIMEOUT`].
+const LATE_VOTE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Number of heights whose end time is remembered: more than a chain decides within
+/// [`LATE_VOTE_TIMEOUT`]. Votes for older heights are judged by [`MAX_LATE_HEIGHTS`] alone.
 const MAX_HEIGHTS_LEFT: usize = 128;
 
-/// A validator without a connection is silent when no vote of it has arrived for this time: the end of a process closes
-/// its connections at once.
-const SILENT_UNCONNECTED: Duration = Duration::from_secs(1);
-/// A validator with a connection is silent after this time, if as many heights as [`LATE_HEIGHTS`] were decided
-/// meanwhile: on an idle chain nobody votes for seconds.
-const SILENT_CONNECTED: Duration = Duration::from_secs(10);
+/// Time without a vote after which a disconnected validator is silent. It can be short, because a
+/// process that exits closes its connections at once.
+const DISCONNECTED_SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time without a vote after which a connected validator is silent, provided that the chain is
+/// [`MAX_LATE_HEIGHTS`] past its last vote. Time alone proves nothing: on an idle chain nobody
+/// votes for seconds.
+const CONNECTED_SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Votes that arrived from one validator of the epoch in force.
+/// The latest vote that has arrived from one validator of the current epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastVote {
     /// The validator.
     pub validator: PublicKey,
-    /// Highest height with a vote of the validator, at most the present height. Before the first vote: the height
-    /// below the one at which this node started to watch it.
+    /// Highest height at which the validator has voted, capped at the current height. Until its
+    /// first vote arrives, this is one below the height at which this node started to track it.
     pub height: Height,
-    /// When the validator's last vote arrived, or this node started to watch it.
+    /// When the validator's last vote arrived, or else when this node started to track it.
     pub at: Now,
-    /// Since when votes of other validators arrive for greater heights, while none of this validator does. Votes of
-    /// this node do not make others missing here.
+    /// Since when other validators' votes have been arriving for higher heights than this
+    /// validator's. This node's own votes do not count here.
     pub missing_since: Option<Now>,
-    /// Since when this node has signed votes for greater heights, while none of this validator arrives.
+    /// Since when this node has been voting at higher heights than this validator.
     pub unanswered_since: Option<Now>,
 }
 
@@ -63,25 +69,26 @@ pub struct LastSigned {
     pub at: Now,
 }
 
-/// Records votes as they arrive. Contains one entry per validator of the epoch in force.
+/// Records votes as they arrive. Has one entry for each validator of the current epoch.
 #[derive(Debug)]
 pub(crate) struct Attendance {
     me: PublicKey,
     present: Height,
     votes: BTreeMap<PublicKey, LastVote>,
-    /// Heights up to the given one ended at this time; ascending.
+    /// When recent heights ended, in ascending order. Sync skips heights, so an entry also covers
+    /// those between the previous entry and its own.
     left: VecDeque<(Height, Now)>,
     signed: Option<LastSigned>,
-    /// Peers that were connected when last looked; at most as many as the network admits.
+    /// The peers that were last reported as connected. The network limits their number.
     connected: BTreeSet<PublicKey>,
-    /// Members that contradicted themselves.
+    /// Validators that signed two conflicting votes or proposals.
     contradicted: BTreeSet<PublicKey>,
 }
 
 impl Attendance {
-    pub(crate) fn new(me: PublicKey) -> Self {
+    pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
-            me,
+            me: own_key,
             present: Height(0),
             votes: BTreeMap::new(),
             left: VecDeque::new(),
@@ -91,90 +98,122 @@ impl Attendance {
         }
     }
 
-    /// Starts a height under this set. Entries of members that stay are kept.
-    pub(crate) fn enter(&mut self, now: Now, height: Height, set: &ValidatorSet) {
+    /// Starts a height with these validators. Those that were validators before keep their entries.
+    pub(crate) fn enter(&mut self, now: Now, height: Height, validators: &ValidatorSet) {
+        sim_assert!(height >= self.present, "the height does not decrease");
+
         if height > self.present {
-            let below = Height(height.0 - 1);
-            self.left.push_back((below, now));
+            let ended_height = Height(height.0 - 1);
+            self.left.push_back((ended_height, now));
             while self.left.len() > MAX_HEIGHTS_LEFT {
                 self.left.pop_front();
             }
         }
         self.present = height;
-        self.votes.retain(|key, _| set.contains(key));
-        self.contradicted.retain(|key| set.contains(key));
-        for member in set.members() {
-            let begun = LastVote {
+
+        self.votes.retain(|key, _| validators.contains(key));
+        self.contradicted.retain(|key| validators.contains(key));
+
+        // A new validator starts as if it had just voted at the previous height. Otherwise it would
+        // be silent before it had a chance to vote.
+        for member in validators.members() {
+            let initial = LastVote {
                 validator: member.public_key,
                 height: Height(height.0.saturating_sub(1)),
                 at: now,
                 missing_since: None,
                 unanswered_since: None,
             };
-            self.votes.entry(member.public_key).or_insert(begun);
+            self.votes.entry(member.public_key).or_insert(initial);
         }
     }
 
-    /// Records an authenticated vote that arrived. A vote of this node, sent back by a peer, is ignored.
+    /// Records the arrival of an authenticated vote. Ignores this node's own votes, which a peer
+    /// may send back.
     pub(crate) fn note(&mut self, now: Now, signed: &SignedVote) {
-        let validator = signed.vote.validator;
-        if validator == self.me || self.is_late(now, signed.vote.height) {
+        let voter = signed.vote.validator;
+        if voter == self.me || self.is_too_late(now, signed.vote.height) {
             return;
         }
-        // A vote for a height far ahead may be a lie: it must not make the others missing for ever.
-        let height = signed.vote.height.min(self.present);
-        let me = self.me;
-        let others = self
+
+        // Cap the height. Otherwise a Byzantine validator could vote for a height far ahead, and
+        // all others would count as missing for ever.
+        let vote_height = signed.vote.height.min(self.present);
+
+        let own_key = self.me;
+        let is_other_peer = |last: &LastVote| last.validator != voter && last.validator != own_key;
+        let highest_of_other_peers = self
             .votes
             .values()
-            .filter(|other| other.validator != validator && other.validator != me);
-        let top = others.map(|other| other.height).max();
-        let own = self.signed.map(|signed| signed.height);
-        let Some(entry) = self.votes.get_mut(&validator) else {
+            .filter(|last| is_other_peer(last))
+            .map(|last| last.height)
+            .max();
+        let own_height = self.signed.map(|own_vote| own_vote.height);
+
+        let Some(last_of_voter) = self.votes.get_mut(&voter) else {
             return;
         };
-        entry.at = now;
-        entry.height = entry.height.max(height);
-        entry.missing_since = (top > Some(entry.height)).then_some(now);
-        entry.unanswered_since = (own > Some(entry.height)).then_some(now);
-        for other in self.votes.values_mut() {
-            if other.validator != validator && other.validator != me && other.height < height {
-                other.missing_since.get_or_insert(now);
+        last_of_voter.at = now;
+        last_of_voter.height = last_of_voter.height.max(vote_height);
+
+        // A voter that is still behind has shown that it is alive, so it counts as missing only
+        // from now on, and no longer from the time at which it first fell behind.
+        let is_behind_peers = highest_of_other_peers > Some(last_of_voter.height);
+        let is_behind_this_node = own_height > Some(last_of_voter.height);
+        last_of_voter.missing_since = is_behind_peers.then_some(now);
+        last_of_voter.unanswered_since = is_behind_this_node.then_some(now);
+
+        // Every peer that has not yet voted at this vote's height is now missing.
+        for last in self.votes.values_mut() {
+            if is_other_peer(last) && last.height < vote_height {
+                last.missing_since.get_or_insert(now);
             }
         }
     }
 
-    /// Records the last vote that this node signed; repeated calls with one vote are cheap.
-    pub(crate) fn note_own(&mut self, now: Now, last: Option<&SignedVote>) {
-        let Some(vote) = last.map(|signed| signed.vote) else {
+    /// Records the last vote that this node signed. Repeated calls with the same vote are cheap.
+    pub(crate) fn note_own(&mut self, now: Now, own_vote: Option<&SignedVote>) {
+        let Some(vote) = own_vote.map(|signed| signed.vote) else {
             return;
         };
-        let known = self.signed.map(|signed| (signed.height, signed.epoch));
-        if known >= Some((vote.height, vote.epoch)) {
+        let recorded_position = self.signed.map(|signed| (signed.height, signed.epoch));
+        if recorded_position >= Some((vote.height, vote.epoch)) {
             return;
         }
+
         self.signed = Some(LastSigned {
             epoch: vote.epoch,
             height: vote.height,
             at: now,
         });
-        for entry in self.votes.values_mut() {
-            if entry.validator == self.me {
-                (entry.height, entry.at) = (entry.height.max(vote.height), now);
-            } else if entry.height < vote.height {
-                entry.unanswered_since.get_or_insert(now);
+
+        for last in self.votes.values_mut() {
+            if last.validator == self.me {
+                last.height = last.height.max(vote.height);
+                last.at = now;
+            } else if last.height < vote.height {
+                last.unanswered_since.get_or_insert(now);
             }
         }
     }
 
-    fn is_late(&self, now: Now, height: Height) -> bool {
-        if height.0.saturating_add(LATE_HEIGHTS) >= self.present.0 {
+    /// Returns whether a vote for this height arrives too late to count.
+    fn is_too_late(&self, now: Now, height: Height) -> bool {
+        if height.0.saturating_add(MAX_LATE_HEIGHTS) >= self.present.0 {
             return false;
         }
-        let left = self.left.iter().find(|(up_to, _)| *up_to >= height);
-        // The lower end of the first entry is unknown.
-        let known = self.left.front().is_some_and(|(first, _)| *first <= height);
-        !known || left.is_none_or(|(_, at)| now.saturating_sub(*at) > LATE_VOTE_MAX)
+
+        // A height below the oldest entry may have ended at any earlier time, so assume long ago.
+        let is_end_known = self
+            .left
+            .front()
+            .is_some_and(|(oldest, _)| *oldest <= height);
+        if !is_end_known {
+            return true;
+        }
+
+        let end = self.left.iter().find(|(up_to, _)| *up_to >= height);
+        end.is_none_or(|(_, ended_at)| now.saturating_sub(*ended_at) > LATE_VOTE_TIMEOUT)
     }
 
     /// Records which peers are connected now.
@@ -182,15 +221,15 @@ impl Attendance {
         self.connected = peers.collect();
     }
 
-    /// Records that a validator signed two statements that contradict each other.
+    /// Records that a validator signed two conflicting votes or proposals.
     pub(crate) fn note_contradiction(&mut self, validator: PublicKey) {
         if self.votes.contains_key(&validator) {
             self.contradicted.insert(validator);
         }
     }
 
-    /// Returns whether another node may have the seat of this validator, as far as this node sees: nothing of it
-    /// arrives, or it contradicted itself.
+    /// Returns whether this node agrees to the validator's replacement, because its votes have
+    /// stopped arriving or because it has equivocated.
     pub(crate) fn is_silent(&self, now: Now, validator: &PublicKey) -> bool {
         if *validator == self.me {
             return false;
@@ -198,35 +237,48 @@ impl Attendance {
         let Some(last) = self.votes.get(validator) else {
             return true;
         };
-        let quiet = now.saturating_sub(last.at);
-        let is_passed = last.height.0 + LATE_HEIGHTS <= self.present.0;
-        self.contradicted.contains(validator)
-            || (quiet >= SILENT_UNCONNECTED && !self.connected.contains(validator))
-            || (quiet >= SILENT_CONNECTED && is_passed)
+
+        let since_last_vote = now.saturating_sub(last.at);
+        let has_chain_moved_on = last.height.0 + MAX_LATE_HEIGHTS <= self.present.0;
+
+        let has_equivocated = self.contradicted.contains(validator);
+        let is_gone =
+            since_last_vote >= DISCONNECTED_SILENCE_TIMEOUT && !self.connected.contains(validator);
+        let is_stalled = since_last_vote >= CONNECTED_SILENCE_TIMEOUT && has_chain_moved_on;
+        has_equivocated || is_gone || is_stalled
     }
 
-    /// Returns whether a change may count on a validator's vote. Stricter than the opposite of [`Self::is_silent`]: a doubt only
+    /// Returns whether a change of the validator set may rely on this validator's vote.
+    ///
+    /// This is stricter than the negation of [`Self::is_silent`], because a wrong `false` only
     /// postpones the change.
     pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
-        let is_overdue = |since: Now| now.saturating_sub(since) > LATE_VOTE_MAX;
-        let missing = self
+        let behind_since = self
             .votes
             .get(validator)
             .and_then(|last| last.missing_since.or(last.unanswered_since));
-        !self.is_silent(now, validator) && !missing.is_some_and(is_overdue)
+        let is_vote_overdue =
+            behind_since.is_some_and(|since| now.saturating_sub(since) > LATE_VOTE_TIMEOUT);
+
+        !self.is_silent(now, validator) && !is_vote_overdue
     }
 
-    /// Returns whether a validator votes at the heights at which others do. Its first vote of a height comes before the
-    /// height is decided, so that one that has stopped is noticed at the next one.
+    /// Returns whether a validator has voted at the highest height at which other peers have.
+    ///
+    /// A validator's first vote of a height precedes the decision, so a validator that has stopped
+    /// is noticed at the very next height.
     pub(crate) fn keeps_up(&self, validator: &PublicKey) -> bool {
-        let last = self.votes.get(validator);
-        last.is_some_and(|last| last.missing_since.is_none())
+        self.votes
+            .get(validator)
+            .is_some_and(|last| last.missing_since.is_none())
     }
 
-    /// Returns whether a vote of every other validator has arrived for one of the [`LATE_HEIGHTS`] below this height.
+    /// Returns whether every other validator has voted at most [`MAX_LATE_HEIGHTS`] below `height`.
     pub(crate) fn is_complete_below(&self, height: Height) -> bool {
-        let mut others = self.votes.values().filter(|last| last.validator != self.me);
-        others.all(|last| last.height.0.saturating_add(LATE_HEIGHTS) >= height.0)
+        self.votes
+            .values()
+            .filter(|last| last.validator != self.me)
+            .all(|last| last.height.0.saturating_add(MAX_LATE_HEIGHTS) >= height.0)
     }
 
     pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastVote> {

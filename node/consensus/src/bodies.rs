@@ -1,33 +1,36 @@
-//! The blocks proposed at one height, with their state.
+//! The blocks that were proposed at one height, and the result of executing each.
+//!
+//! The Tendermint core only handles block hashes. The encoded blocks, called *bodies*, are stored
+//! here until the height is decided.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
-use axolotl_common::{Hash, PublicKey, Round};
+use axolotl_common::{Hash, PublicKey, Round, sim_assert};
 use bytes::Bytes;
 
 use crate::log_record::BlockVerdict;
 
-/// Blocks kept at one height, in multiples of the largest block.
+/// Limit on the total size of the bodies of one height, in multiples of the maximum block size.
 const MAX_BYTES_IN_BLOCKS: usize = 8;
-/// Blocks kept at one height, however small.
+/// Limit on the number of bodies of one height, however small they are.
 const MAX_BODIES: usize = 64;
-/// Proposals of one block that are remembered: one per round, so plenty.
+/// Limit on the proposals that are remembered for one block. There is at most one in each round.
 const MAX_PROPOSALS_PER_BODY: usize = 64;
 
-/// State of a block.
+/// How far a proposed block has been checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyState {
     /// The block waits for its execution.
     Unchecked,
-    /// The application is executing it.
+    /// The application is executing the block.
     Checking,
-    /// The block may be voted for, and its bytes are in the log.
+    /// The block may be voted for, and its bytes are in the consensus log.
     Valid,
-    /// The block may not be voted for, as of its last check.
+    /// The block's last execution found it invalid, so it may not be voted for.
     Invalid,
 }
 
-/// A proposal of a block, as the core needs it for the verdict.
+/// One proposal of a block. The core needs a separate verdict for each round that proposes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProposedIn {
     pub(crate) round: Round,
@@ -37,19 +40,21 @@ pub(crate) struct ProposedIn {
     pub(crate) delivered: bool,
 }
 
-/// One block.
+/// An encoded block, with its proposals and the state of its execution.
 #[derive(Clone, Debug)]
 pub(crate) struct Body {
     pub(crate) bytes: Bytes,
     pub(crate) state: BodyState,
     pub(crate) proposals: Vec<ProposedIn>,
-    /// Round in which the block's execution ended without a verdict.
+    /// The last round in which the block's execution ended without finding it valid or invalid.
     pub(crate) tried: Option<Round>,
+    /// Orders the bodies by their arrival: the lowest number is the oldest.
     arrival: u64,
 }
 
-/// All blocks of a height. Bounded in bytes and number: the oldest block that the core does not hold gives way, of
-/// the proposer that has the most. A decided block that was dropped is fetched by sync.
+/// The bodies of one height, limited in number and total size.
+///
+/// Evicting a body is safe: if that block is decided after all, sync fetches it.
 #[derive(Debug)]
 pub(crate) struct Bodies {
     bodies: BTreeMap<Hash, Body>,
@@ -74,8 +79,9 @@ impl Bodies {
         self.bodies.get_mut(block)
     }
 
-    /// Inserts a block. If there is no room, drops the oldest others that are not in `keep`.
-    pub(crate) fn insert(&mut self, block: Hash, bytes: Bytes, state: BodyState, keep: &[Hash]) {
+    /// Inserts a block, and evicts others while a limit is exceeded. Never evicts those in
+    /// `pinned`, which are the core's locked block and valid block.
+    pub(crate) fn insert(&mut self, block: Hash, bytes: Bytes, state: BodyState, pinned: &[Hash]) {
         self.arrivals += 1;
         let body = Body {
             bytes,
@@ -85,31 +91,34 @@ impl Bodies {
             arrival: self.arrivals,
         };
         self.bodies.insert(block, body);
+
         while self.bodies.len() > MAX_BODIES || self.total_bytes() > self.max_bytes {
-            match self.least_needed(&block, keep) {
-                Some(hash) => drop(self.bodies.remove(&hash)),
-                None => break,
-            }
+            let Some(evicted) = self.next_to_evict(&block, pinned) else {
+                break;
+            };
+            self.bodies.remove(&evicted);
         }
     }
 
-    /// Returns the oldest block of the proposer that has the most: a proposer of many blocks displaces its own.
-    fn least_needed(&self, newest: &Hash, keep: &[Hash]) -> Option<Hash> {
-        let mut counts: BTreeMap<Option<PublicKey>, usize> = BTreeMap::new();
+    /// Returns the oldest block of the proposer that has the most blocks here. A proposer that
+    /// floods this node with blocks therefore only displaces its own.
+    fn next_to_evict(&self, just_inserted: &Hash, pinned: &[Hash]) -> Option<Hash> {
+        let mut count_by_proposer: BTreeMap<Option<PublicKey>, usize> = BTreeMap::new();
         for body in self.bodies.values() {
-            *counts.entry(body.first_proposer()).or_default() += 1;
+            *count_by_proposer.entry(body.first_proposer()).or_default() += 1;
         }
+
         self.bodies
             .iter()
-            .filter(|(hash, _)| *hash != newest && !keep.contains(hash))
+            .filter(|(hash, _)| *hash != just_inserted && !pinned.contains(hash))
             .max_by_key(|(_, body)| {
-                let of_proposer = counts.get(&body.first_proposer()).copied();
-                (of_proposer, std::cmp::Reverse(body.arrival))
+                let blocks_of_proposer = count_by_proposer.get(&body.first_proposer()).copied();
+                (blocks_of_proposer, Reverse(body.arrival))
             })
             .map(|(hash, _)| *hash)
     }
 
-    /// Returns the blocks that wait for their execution, by hash.
+    /// Returns the blocks that wait for their execution, ordered by hash.
     pub(crate) fn unchecked(&self) -> impl Iterator<Item = (&Hash, &Body)> {
         self.bodies
             .iter()
@@ -122,35 +131,47 @@ impl Bodies {
 }
 
 impl Body {
-    /// Records that the block was proposed in a round.
-    pub(crate) fn propose(&mut self, proposed: ProposedIn) {
-        let known = self.proposals.iter().any(|p| p.round == proposed.round);
-        if !known && self.proposals.len() < MAX_PROPOSALS_PER_BODY {
-            self.proposals.push(proposed);
+    /// Records a proposal of this block, unless one is already recorded for the same round.
+    pub(crate) fn propose(&mut self, proposal: ProposedIn) {
+        let is_round_recorded = self
+            .proposals
+            .iter()
+            .any(|recorded| recorded.round == proposal.round);
+        if !is_round_recorded && self.proposals.len() < MAX_PROPOSALS_PER_BODY {
+            self.proposals.push(proposal);
         }
     }
 
-    /// Returns the first proposer of the block.
+    /// Returns the proposer of the first recorded proposal.
     pub(crate) fn first_proposer(&self) -> Option<PublicKey> {
-        self.proposals.first().map(|proposed| proposed.proposer)
+        self.proposals.first().map(|proposal| proposal.proposer)
     }
 
     /// Returns the verdicts that the core has not received yet, and marks them as delivered.
-    pub(crate) fn verdicts(&mut self, block: Hash, valid: bool) -> Vec<BlockVerdict> {
-        self.proposals
-            .iter_mut()
-            .filter(|p| !p.delivered)
-            .map(|p| {
-                p.delivered = true;
-                BlockVerdict {
-                    round: p.round,
-                    valid_round: p.valid_round,
-                    proposer: p.proposer,
-                    block,
-                    valid,
-                }
-            })
-            .collect()
+    pub(crate) fn verdicts(&mut self, block: Hash, is_valid: bool) -> Vec<BlockVerdict> {
+        sim_assert!(
+            matches!(
+                (self.state, is_valid),
+                (BodyState::Valid, true) | (BodyState::Invalid, false)
+            ),
+            "the verdict for the core is the result of the block's execution"
+        );
+
+        let mut verdicts = Vec::new();
+        for proposal in &mut self.proposals {
+            if proposal.delivered {
+                continue;
+            }
+            proposal.delivered = true;
+            verdicts.push(BlockVerdict {
+                round: proposal.round,
+                valid_round: proposal.valid_round,
+                proposer: proposal.proposer,
+                block,
+                valid: is_valid,
+            });
+        }
+        verdicts
     }
 }
 
@@ -159,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_block_gives_way_but_a_lock_stays() {
+    fn the_oldest_block_is_evicted_but_never_the_locked_block() {
         let mut bodies = Bodies::new(10);
         let keep = [Hash([0; 32])];
         for number in 0..20u8 {

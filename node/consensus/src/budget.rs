@@ -1,13 +1,15 @@
-//! Time limit for the transactions that the proposer executes for one block.
+//! The build budget: how long a proposer may spend on executing the transactions of one block.
 //!
-//! The execution of a block must fit into a round, on the slowest validator whose vote is needed. Nobody knows how
-//! slow that validator is, so the budget adapts: a height that execution delayed beyond round 0 halves it, each height
-//! decided in round 0 raises it by an eighth. The budget outlives the height: a leader stays for many heights, and
-//! would otherwise propose the block that failed again and again. Within a height each round has half the budget of
-//! the one before, and late rounds propose empty blocks.
+//! A block must execute within its round even on the slowest validator whose vote is needed. The
+//! proposer does not know how slow that validator is, so the budget adapts. It is halved when slow
+//! execution makes round 0 fail, and grows by an eighth with each height that round 0 decides.
 //!
-//! A node sees only its own executions. A slow peer looks like a lost message or a stalled disk, except that it makes
-//! proposals fail repeatedly.
+//! The budget carries over from height to height. A leader stays for many heights, and would
+//! otherwise propose an oversized block at each of them. Within a height, each round has half the
+//! budget of the previous one, and late rounds propose empty blocks.
+//!
+//! A node can only time its own executions. From outside, a slow peer looks like a lost message or
+//! a stalled disk. The only difference is that a slow peer makes proposals fail repeatedly.
 
 #[cfg(test)]
 mod tests;
@@ -16,75 +18,85 @@ use std::time::Duration;
 
 use axolotl_common::{Round, genesis::Timing};
 
-/// Share of the propose timeout that building may take: the rest is for transmission and for the execution by the
-/// others, which may be slower.
-const SHARE_OF_TIMEOUT: u32 = 4;
-/// The budget never falls below this share of its maximum: a few dozen transfers.
+/// The maximum budget is the propose timeout divided by this. The rest of the timeout is left for
+/// sending the block, and for its execution by the other validators, which may be slower.
+const MAX_BUDGET_DIVISOR: u32 = 4;
+/// The minimum budget is the maximum divided by this, which still fits a few dozen transfers.
 const LEAST_SHARE: u32 = 64;
-/// Heights decided in round 0 raise the budget by one part in this many.
-const RAISE_PARTS: u32 = 8;
-/// From this round on blocks are empty.
-const EMPTY_FROM_ROUND: u32 = 6;
-/// Two failed proposals within so many heights are blamed on a slow peer. A halved budget takes six heights to grow back
-/// to the size that failed.
-const REPEAT_HEIGHTS: u32 = 8;
+/// A height that is decided in round 0 raises the budget by itself divided by this.
+const GROWTH_DIVISOR: u32 = 8;
+/// The first round of a height in which only empty blocks are proposed.
+const FIRST_EMPTY_ROUND: u32 = 6;
+/// Two failed proposals within this many heights are attributed to a slow peer. It exceeds the six
+/// heights in which a halved budget grows back to the size that failed.
+const REPEAT_WINDOW_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
 pub fn build_budget(timing: &Timing) -> Duration {
-    Duration::from_millis(timing.propose_ms) / SHARE_OF_TIMEOUT
+    Duration::from_millis(timing.propose_ms) / MAX_BUDGET_DIVISOR
 }
 
 /// How round 0 of a height ended, as far as this node saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FirstRound {
-    /// It decided the height.
+    /// The round decided the height.
     Decided,
-    /// It failed without a proposal, so a smaller block would not have helped.
+    /// The round failed without a proposal, so a smaller block would not have helped.
     NoProposal,
-    /// It failed despite a proposal, for an unknown reason.
+    /// The round failed despite a proposal, for an unknown reason.
     Failed,
-    /// It failed, and this node was still executing at the propose timeout.
+    /// The round failed, and this node was still executing a block at the propose timeout.
     Overran,
 }
 
-/// The budget of the blocks that this node proposes.
+/// The build budget of the blocks that this node proposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BuildBudget {
     most: Duration,
+    /// The budget of round 0 of the next height.
     now: Duration,
-    /// Heights for which another failed proposal counts as a repeat.
+    /// For how many more heights a failed proposal counts as a repeat of the last one.
     repeat_window: u32,
 }
 
 impl BuildBudget {
     pub(crate) fn new(timing: &Timing) -> Self {
-        let most = build_budget(timing);
+        let max_budget = build_budget(timing);
         Self {
-            most,
-            now: most,
+            most: max_budget,
+            now: max_budget,
             repeat_window: 0,
         }
     }
 
-    /// Adapts the budget to a height that was decided by votes.
-    pub(crate) fn decided(&mut self, first_round: FirstRound) {
-        let is_repeat = self.repeat_window > 0;
+    /// Adapts the budget to the outcome of a height that was decided by votes.
+    pub(crate) fn decided(&mut self, outcome: FirstRound) {
+        let has_failed_recently = self.repeat_window > 0;
         self.repeat_window = self.repeat_window.saturating_sub(1);
-        match first_round {
-            FirstRound::Decided => self.now = (self.now + self.now / RAISE_PARTS).min(self.most),
+
+        match outcome {
+            FirstRound::Decided => {
+                let raised = self.now + self.now / GROWTH_DIVISOR;
+                self.now = raised.min(self.most);
+            }
             FirstRound::NoProposal => {}
             FirstRound::Failed | FirstRound::Overran => {
-                self.repeat_window = REPEAT_HEIGHTS;
-                if is_repeat || first_round == FirstRound::Overran {
-                    self.now = (self.now / 2).max(self.most / LEAST_SHARE);
+                self.repeat_window = REPEAT_WINDOW_HEIGHTS;
+
+                // A single unexplained failure may be a lost message, which a smaller block would
+                // not prevent.
+                let is_execution_too_slow = has_failed_recently || outcome == FirstRound::Overran;
+                if is_execution_too_slow {
+                    let min_budget = self.most / LEAST_SHARE;
+                    self.now = (self.now / 2).max(min_budget);
                 }
             }
         }
     }
 
-    /// Returns the budget of a block for this round; zero: only what must be in the block.
+    /// Returns the budget of a block for this round. With zero, the block gets no transactions.
     pub(crate) fn in_round(&self, round: Round) -> Duration {
-        if round.0 >= EMPTY_FROM_ROUND {
+        if round.0 >= FIRST_EMPTY_ROUND {
             Duration::ZERO
         } else {
             self.now / (1 << round.0)

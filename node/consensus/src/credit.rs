@@ -1,72 +1,89 @@
-//! A token bucket of blocks, which bounds how often leaders skip the pause between heights.
+//! The block credit: a token bucket that limits how often leaders skip the pause between heights.
 //!
-//! Each block costs one token, and one is earned in the time of a pause. Every node counts the blocks of all leaders, so a
-//! change of leader brings no new credit. The credit is not stored: a node starts with all of it.
+//! Each block costs one token, and one token is earned in the length of one pause. Every node
+//! counts the blocks of all leaders, so a change of leader brings no new credit. The credit is not
+//! stored: a node starts with a full bucket.
 //!
-//! Clients that await their receipts send nothing during a pause, so it only delays them. Once pauses have shown that, each
-//! further one of the kind refills the bucket. The first that gathers something ends this.
+//! The pause exists to gather transactions. A client that awaits its receipt before it sends again
+//! adds nothing during a pause, and is only delayed by it. Such a pause is called *futile*. After
+//! [`FUTILE_PAUSES`] of them in a row, each futile pause refills the bucket, until a pause gathers
+//! transactions again.
 
 use std::time::Duration;
 
 use crate::input::Now;
 
-/// Size of the bucket: a long deployment script, but fewer blocks than a subscriber may lag. By default it refills in 30 s.
+/// Size of the bucket: enough for a long deployment script, but fewer blocks than a JSON-RPC
+/// subscriber may lag behind. With the default pause, an empty bucket refills in 30 s.
 const CREDIT_BLOCKS: u32 = 120;
 
-/// Futile pauses in a row from which on clients are taken to await their receipts. Random arrivals at ten a second leave a
-/// quarter of the pauses futile, and so cause a refill in fewer than one of 5,000.
+/// Number of futile pauses in a row after which clients are assumed to await their receipts.
+///
+/// With ten random arrivals per second, about a quarter of the pauses are futile by chance. Such a
+/// load then causes a refill in fewer than one of 5,000 pauses.
 const FUTILE_PAUSES: u32 = 6;
 
-/// The blocks that may still follow each other without a pause.
+/// Counts how many more blocks may follow each other without a pause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockCredit {
-    /// Time in which one block is earned.
+    /// Length of a full pause, which is also the time in which one token is earned.
     pause: Duration,
-    /// When the bucket is full again.
+    /// When the bucket will be full again. The time until then stands for the missing tokens.
     full_at: Now,
-    /// Futile pauses since the last other one.
+    /// How many of the latest pauses in a row were futile.
     futile_pauses: u32,
 }
 
 impl BlockCredit {
-    pub(crate) fn new(pause: Duration) -> Self {
+    pub(crate) fn new(full_pause: Duration) -> Self {
         Self {
-            pause,
+            pause: full_pause,
             full_at: Now::ZERO,
             futile_pauses: 0,
         }
     }
 
-    /// Pays for final blocks. Those beyond the credit, under load or from sync, leave no debt.
-    pub(crate) fn spend(&mut self, now: Now, blocks: u64) {
-        let cost = self
-            .pause
-            .saturating_mul(u32::try_from(blocks).unwrap_or(u32::MAX));
-        let spent = self.full_at.saturating_sub(now).saturating_add(cost);
-        self.full_at = now + spent.min(self.pause * CREDIT_BLOCKS);
+    /// Takes one token for each finalised block.
+    pub(crate) fn spend(&mut self, now: Now, block_count: u64) {
+        let tokens = u32::try_from(block_count).unwrap_or(u32::MAX);
+        let cost = self.pause.saturating_mul(tokens);
+        let time_to_refill = self.full_at.saturating_sub(now).saturating_add(cost);
+
+        // Heavy load and sync finalise more blocks than the bucket holds. They leave the bucket
+        // empty, but in no debt.
+        let time_to_refill_from_empty = self.pause * CREDIT_BLOCKS;
+        self.full_at = now + time_to_refill.min(time_to_refill_from_empty);
     }
 
-    /// Records a pause of this `length` that ran to its end. `quiet` is the time since the last transaction for its block arrived,
-    /// if there is one. A pause is futile if it was long, and none arrived in its second half.
-    pub(crate) fn note_pause(&mut self, length: Duration, quiet: Option<Duration>) {
-        let is_futile = length > self.pause / 2 && quiet.is_some_and(|quiet| quiet >= length / 2);
-        self.futile_pauses = match is_futile {
-            true => self.futile_pauses.saturating_add(1),
-            false => 0,
+    /// Records a pause that ran to its end. `since_last_arrival` is the age of the newest
+    /// transaction for the next block, if one has arrived.
+    ///
+    /// A pause is futile if load did not cut it to half or less, and its last transaction arrived
+    /// in its first half.
+    pub(crate) fn note_pause(&mut self, length: Duration, since_last_arrival: Option<Duration>) {
+        let was_long = length > self.pause / 2;
+        let was_second_half_idle = since_last_arrival.is_some_and(|age| age >= length / 2);
+        self.futile_pauses = if was_long && was_second_half_idle {
+            self.futile_pauses.saturating_add(1)
+        } else {
+            0
         };
+
         if self.are_receipts_awaited() {
+            // A time in the past means that the bucket is full.
             self.full_at = Now::ZERO;
         }
     }
 
-    /// Returns whether the load comes from clients that each await their receipt.
+    /// Returns whether the load seems to come from clients that each await their receipt.
     pub(crate) fn are_receipts_awaited(&self) -> bool {
         self.futile_pauses >= FUTILE_PAUSES
     }
 
-    /// Returns whether the credit covers another block.
+    /// Returns whether the bucket holds a token for another block.
     pub(crate) fn covers_block(&self, now: Now) -> bool {
-        self.full_at.saturating_sub(now) <= self.pause * (CREDIT_BLOCKS - 1)
+        let time_to_refill = self.full_at.saturating_sub(now);
+        time_to_refill <= self.pause * (CREDIT_BLOCKS - 1)
     }
 }
 

@@ -1,11 +1,14 @@
-//! Relays that wait for a disagreement.
+//! Defers the relaying of messages until validators disagree.
 //!
-//! A message on the direct topic claims to have reached every peer. A copy is of use only if its author lied: it sent
-//! something else to others, or nothing. Both show as a disagreement, that is a statement for nil, for another block or of a
-//! later round. Until one is seen, the proposal of a height and the votes that overtake it are kept instead of relayed.
+//! An author uses the *direct topic* of gossip when it can reach every peer itself. Relaying such a
+//! message only helps if the author is Byzantine, and sent other peers something else or nothing.
+//! Both cases show up as a *disagreement*: a message for nil, for another block, or of a round
+//! after the first. Until this node sees one, it stores the proposal of a height, and the votes
+//! that arrive before that proposal, instead of relaying them.
 //!
-//! A validator that a proposer leaves out may never get to vote, and so to disagree, on a fast chain. Proposals are
-//! therefore deferred only while every validator votes ([`Driver::may_send_directly`]).
+//! On a fast chain, a validator that the proposer leaves out may never get to vote, and so never
+//! disagree. Proposals are therefore deferred only while every validator is voting
+//! ([`Driver::may_send_directly`]).
 
 use std::{collections::BTreeMap, mem};
 
@@ -16,13 +19,14 @@ use crate::{
     message::{Message, Payload},
 };
 
-/// Decided heights whose proposal is kept: a validator that got another block may say so after the quorum has moved on.
-const DECIDED_HEIGHTS: u64 = 2;
+/// Number of decided heights whose proposal stays stored. A validator that was sent another block
+/// may vote for it after the quorum has moved on.
+const RETAINED_DECIDED_HEIGHTS: u64 = 2;
 
-/// What the statements of one height have shown so far.
+/// Whether the messages of one height agree so far, and those of them that were not relayed.
 #[derive(Debug)]
 struct Seen {
-    /// The block that all of them name; `None` after a disagreement.
+    /// The block that every message has supported in round 0; `None` after a disagreement.
     block: Option<Hash>,
     /// At most one message of each kind and author.
     deferred: Vec<Message>,
@@ -35,59 +39,80 @@ pub struct DeferredRelays {
 }
 
 impl DeferredRelays {
-    /// Records a message that this node sends, has admitted, or has received for a decided height. Returns the messages
-    /// to relay now.
+    /// Records a message that this node sends, has admitted, or has received for a decided height.
+    /// If the message is a disagreement, returns the deferred messages that must now be relayed.
     ///
-    /// One of a decided height need not be authentic: all that a forgery causes is one relay of what was deferred.
+    /// A message for a decided height need not be authenticated: a forgery can only cause the
+    /// deferred messages to be relayed once.
     pub fn observe(&mut self, driver: &Driver, message: &Message) -> Vec<Message> {
-        let present = driver.height().unwrap_or_default();
-        self.heights
-            .retain(|height, _| height.0.saturating_add(DECIDED_HEIGHTS) >= present.0);
-        let (height, block) = (message.height(), first_round_block(message));
-        if height >= present {
-            let deferred = Vec::new();
-            self.heights
-                .entry(height)
-                .or_insert(Seen { block, deferred });
+        let current_height = driver.height().unwrap_or_default();
+        self.heights.retain(|height, _| {
+            height.0.saturating_add(RETAINED_DECIDED_HEIGHTS) >= current_height.0
+        });
+
+        let height = message.height();
+        let is_undecided = height >= current_height;
+        let supported_block = first_round_block(message);
+
+        // The first message of a height sets the block that later ones are compared with.
+        if is_undecided {
+            self.heights.entry(height).or_insert(Seen {
+                block: supported_block,
+                deferred: Vec::new(),
+            });
         }
-        let seen = self.heights.get_mut(&height);
-        let Some(seen) = seen.filter(|seen| seen.block != block) else {
+
+        let Some(agreement) = self.heights.get_mut(&height) else {
             return Vec::new();
         };
-        seen.block = None;
-        let mut due = mem::take(&mut seen.deferred);
-        due.retain(|kept| match kept.payload {
-            Payload::Vote(_) => height >= present && !driver.is_expected(kept),
+        if agreement.block == supported_block {
+            return Vec::new();
+        }
+
+        agreement.block = None;
+        let mut to_relay = mem::take(&mut agreement.deferred);
+
+        // Votes need no relay once their height is decided, or if they support the only block that
+        // was proposed.
+        to_relay.retain(|deferred| match deferred.payload {
+            Payload::Vote(_) => is_undecided && !driver.is_expected(deferred),
             _ => true,
         });
-        due
+        to_relay
     }
 
-    /// Keeps an admitted message of the direct topic that was just observed. Returns `false` if it must be relayed now.
+    /// Stores an admitted message of the direct topic, which [`Self::observe`] has just seen.
+    /// Returns `false` if the message must be relayed now instead.
     pub fn defer(&mut self, driver: &Driver, message: &Message) -> bool {
-        let Some(seen) = self.heights.get_mut(&message.height()) else {
+        let Some(agreement) = self.heights.get_mut(&message.height()) else {
             return false;
         };
-        // An author repeats a message when its height is stuck.
-        let place = (message.kind(), message.author());
-        let mut kept = seen.deferred.iter();
-        let is_repeated = kept.any(|kept| (kept.kind(), kept.author()) == place);
-        let waits = seen.block.is_some() && !is_repeated && driver.may_send_directly(message);
-        if waits {
-            seen.deferred.push(message.clone());
+        let all_messages_agree = agreement.block.is_some();
+
+        // An author only repeats a message when its height is stuck, so relay a repetition at once.
+        let is_repetition = agreement.deferred.iter().any(|deferred| {
+            deferred.kind() == message.kind() && deferred.author() == message.author()
+        });
+
+        let may_defer = all_messages_agree && !is_repetition && driver.may_send_directly(message);
+        if may_defer {
+            agreement.deferred.push(message.clone());
         }
-        waits
+        may_defer
     }
 }
 
-/// Returns the block that a statement of round 0 supports.
+/// Returns the block that a message supports, if the message is of round 0.
 fn first_round_block(message: &Message) -> Option<Hash> {
-    let block = match &message.payload {
+    if message.round() != Round(0) {
+        return None;
+    }
+
+    match &message.payload {
         Payload::Vote(vote) => vote.vote.block,
         Payload::Proposal { proposal, .. } => Some(proposal.proposal.block),
         Payload::Polka(polka) => Some(polka.block),
         Payload::Decided(certificate) => Some(certificate.block),
         Payload::Round(_) => None,
-    };
-    block.filter(|_| message.round() == Round(0))
+    }
 }

@@ -1,6 +1,9 @@
-//! Effects of a validator.
+//! Effects: the I/O that a validator asks its caller, the *shell*, to perform.
+//!
+//! A *turn* is a list of effects that the shell performs together, with at most one flush of the
+//! consensus log. It results from one input, or from several ([`in_one_turn`]).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     CommitCertificate, Epoch, Evidence, Hash, Height, PublicKey, Round, SignedRecord,
@@ -18,20 +21,20 @@ use crate::{
     signatures::Contradiction,
 };
 
-/// Why this node could not vote for a proposed block. This is no proof for others: only two conflicting signatures
-/// are ([`Evidence`]).
+/// Why this node could not vote for a proposed block. Unlike [`Evidence`], which holds two
+/// conflicting signatures, this proves nothing to other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProposalFault {
     /// The block is not valid.
     Invalid,
     /// The execution of the block did not end within its round.
     NotInTime,
-    /// The proposer signed the block, and its contents did not arrive within the round.
+    /// The proposer signed the block's hash, but the block did not arrive within the round.
     Withheld,
 }
 
 impl ProposalFault {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(self) -> &'static str {
         match self {
             Self::Invalid => "invalid",
@@ -44,7 +47,7 @@ impl ProposalFault {
 /// Why a validator cannot continue in this process.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {
-    /// The log holds two votes or two proposals of this node for one place of the protocol.
+    /// The log holds two different votes or proposals by this node for one height, round and step.
     #[error(
         "consensus log: two signatures of this node contradict each other; keep the data directory as evidence, and let the \
          node rejoin with a new one"
@@ -53,19 +56,19 @@ pub enum FatalError {
     /// The core asked for a signature that contradicts an earlier one.
     #[error("consensus core: it {0}; restart the node, and report this error")]
     Contradiction(#[from] Contradiction),
-    /// The core wants to log a record that a replay could not read.
+    /// The core asked to log a record that a replay could not read.
     #[error("consensus core: it logged an unsupported input; report this error")]
     NotLoggable,
     /// The core failed.
     #[error("consensus core: {detail}; restart the node, and report this error")]
     Core {
-        /// The library's explanation, for people.
+        /// The core's error message.
         detail: String,
     },
 }
 
 impl FatalError {
-    /// Stable name, for logs.
+    /// Returns a stable name, for logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::LogContradiction => "log_contradiction",
@@ -78,151 +81,166 @@ impl FatalError {
 
 /// Effects that the shell must perform, strictly in the order given.
 ///
-/// Within the effects of one turn all records come first, then one [`Effect::Flush`] if anything
-/// after it needs one.
+/// Within one turn all log records come first. One [`Effect::Flush`] follows if a later effect
+/// needs them to be durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Append a record to the consensus log, not yet synced.
+    /// Append a record to the consensus log, without syncing it to disk.
     Append(LogRecord),
-    /// Sync the consensus log. The following effects happen only when that succeeded; when it fails, the process
-    /// ends.
+    /// Sync the consensus log to disk. If that fails, end the process without performing the
+    /// remaining effects.
     Flush,
-    /// Send to all validators.
+    /// Send a message to all validators.
     Broadcast(Message),
-    /// Send to all validators, on the path of votes. Needs no durability.
+    /// Send a heartbeat to all validators, by the same path as votes. It needs no flush.
     Heartbeat(Box<SignedHeartbeat>),
-    /// Set a timer; replaces a timer with the same id.
+    /// Set a timer, replacing any timer with the same ID.
     SetTimer {
         /// The timer.
         id: TimerId,
-        /// Duration from now.
+        /// Time from now until the timer fires.
         after: Duration,
     },
     /// Cancel a timer.
     CancelTimer(TimerId),
-    /// Build a block on top of the chain; answered by [`crate::Input::Built`]. Without an answer only the round
-    /// fails.
+    /// Build a block on top of the chain, and answer with [`crate::Input::Built`]. If no answer
+    /// comes, the only consequence is that the round fails.
     BuildBlock {
         /// Height of the block.
         height: Height,
-        /// Round in which it will be proposed.
+        /// Round in which the block will be proposed.
         round: Round,
-        /// Time limit for executing the block's transactions; zero: the block has none.
+        /// Time limit for executing the block's transactions. With zero, the block gets none.
         budget: Duration,
-        /// Whether the block may instead hold one heavy transaction; the builder then sends [`crate::Input::HeavyBlock`] first.
+        /// Whether the block may instead hold one heavy transaction, which is too slow for the
+        /// budget. The shell then announces it with [`crate::Input::HeavyBlock`] first.
         allows_heavy: bool,
-        /// A planned record for the block to carry: see [`crate::seats`].
+        /// A planned epoch record to include in the block: see [`crate::seats`].
         record: Option<Arc<SignedRecord>>,
-        /// The validator that the block is to name as the builder of the next one.
+        /// The validator that the block's header is to name as the next leader.
         successor: Option<PublicKey>,
     },
-    /// The block for this round is no longer needed; an answer is optional.
+    /// Stop building the block for this round. An answer is optional.
     CancelBuild {
         /// Height of the block.
         height: Height,
         /// Round for which the block was requested.
         round: Round,
     },
-    /// Execute a block; answered by [`crate::Input::Checked`].
+    /// Execute a proposed block, and answer with [`crate::Input::Checked`].
     CheckBlock {
         /// Height of the block.
         height: Height,
-        /// Round in which it was proposed.
+        /// Round in which the block was proposed.
         round: Round,
         /// Hash of the block.
         block: Hash,
         /// The encoded block.
         bytes: Bytes,
-        /// Builder that the header names: a validator of the epoch, and the proposer where the block was proposed for
-        /// the first time. The driver has checked this already.
+        /// The builder that the header names. The driver has already checked that it is a validator
+        /// of the epoch and, unless the block is proposed again, that it is the proposer.
         builder: PublicKey,
-        /// Time limit of the execution, after which the answer is [`crate::Verdict::NotYet`]; `None` when a quorum
-        /// supports the block: then the block is executed to its end, and judged only by its contents.
+        /// Time limit of the execution, after which the answer is
+        /// [`crate::ExecutionVerdict::NotYet`]. It is `None` if a quorum supports the block: then
+        /// the block is executed to its end, and judged only by its contents.
         limit: Option<Duration>,
     },
-    /// A quorum supports the block that is being executed: the time limit is void.
+    /// Remove the time limit of the running execution, because a quorum now supports the block.
     LiftCheckLimit {
         /// Height of the block.
         height: Height,
         /// Hash of the block.
         block: Hash,
     },
-    /// The execution of this block is no longer needed; an answer is optional.
+    /// Stop executing this block. An answer is optional.
     CancelCheck {
         /// Height of the block.
         height: Height,
         /// Hash of the block.
         block: Hash,
     },
-    /// A validator proposed a block that this node could not vote for.
+    /// Report that a validator proposed a block that this node could not vote for.
     ProposalFault {
         /// The validator.
         proposer: PublicKey,
         /// Why this node could not vote for the block.
         fault: ProposalFault,
     },
-    /// A block is decided. Store it durably, then send [`crate::Input::Begin`] for the next height.
+    /// Store a decided block durably, then send [`crate::Input::Begin`] for the next height.
     Commit {
         /// Proof that the block is final.
         certificate: CommitCertificate,
         /// The encoded block.
         bytes: Bytes,
     },
-    /// Others decided blocks that this node lacks: start a sync.
+    /// Start a sync, because other nodes have decided blocks that this node lacks.
     Behind {
-        /// Height of the others; the block below it exists. Not authenticated when the message was of an unknown
-        /// newer epoch.
+        /// The height that the others are deciding, so the block below it exists. The height is not
+        /// authenticated if it comes from a message of an epoch that this node does not know yet.
         height_seen: Height,
     },
-    /// A validator contradicted itself.
+    /// Report that a validator signed two conflicting votes or proposals.
     Misbehaviour(Evidence),
-    /// The amnesia check needs answers: ask every validator for the highest vote of this node that it holds. Repeated
-    /// until enough have answered.
+    /// Ask every validator for the highest vote by this node that it holds, for the amnesia check.
+    /// The effect is repeated until enough validators have answered.
     AskHighestVotes,
-    /// This node signed a vote that its log lacks: the log was rolled back, or the key is used twice. The node stops
-    /// signing.
+    /// Report that this node's key signed a vote that its log lacks: either the log was rolled
+    /// back, or another process uses the key. The node has stopped signing.
     Unfit {
-        /// The vote.
+        /// The vote that the log lacks.
         vote: SignedVote,
     },
-    /// Replace the stored [`Amnesia`], durably.
+    /// Durably replace the stored [`Amnesia`], which records what the log is known to have lost.
     Remember(Amnesia),
-    /// The seal of this epoch and all before it is durable: now the node may report it.
+    /// The seal of this epoch and of all earlier ones is durable, so the node may now report it.
     Sealed {
-        /// The epoch.
+        /// The highest sealed epoch.
         epoch: Epoch,
     },
-    /// Others hold this node's signed statement that it is sealed, and its log lacks the seal: the log was rolled
-    /// back. The node signs nothing in these epochs and is no survivor of them.
+    /// Report that the log was rolled back: it lacks a seal for which other nodes hold this node's
+    /// signature. The node signs nothing in the sealed epochs, and does not count as a survivor in
+    /// their recovery.
     SealLost {
-        /// The epoch, and all before it.
+        /// The highest epoch that the lost seal covers.
         epoch: Epoch,
     },
     /// An effect of the [agent](crate::agent).
     Agent(Box<AgentEffect>),
-    /// An error after which nothing may continue: end the process with this reason.
+    /// End the process with this error. The validator must get no further input.
     Fatal(FatalError),
 }
 
-/// Orders the effects of one turn: records first, then effects that need no durability, then one flush, then the rest.
+/// Orders effects as one turn: first the log records, then the effects that need no durability,
+/// then one flush, and last the effects that must wait for the flush.
 ///
-/// The effects of several inputs, one after the other, become those of one turn: their records are flushed together.
-/// That delays what the first inputs send until the last one is processed, and changes nothing else.
+/// The concatenated effects of several inputs can be passed too, so that they share one flush. That
+/// delays the messages of the first inputs until the last one is processed, and changes nothing
+/// else.
 pub fn in_one_turn(effects: Vec<Effect>) -> Vec<Effect> {
-    let mut groups: BTreeMap<u8, Vec<Effect>> = BTreeMap::new();
+    let mut appends = Vec::new();
+    let mut before_flush = Vec::new();
+    let mut after_flush = Vec::new();
     for effect in effects {
-        let group = match effect {
-            Effect::Append(_) => 0,
-            Effect::Flush => continue,
-            Effect::Broadcast(_) | Effect::Commit { .. } | Effect::Sealed { .. } => 2,
-            _ => 1,
-        };
-        groups.entry(group).or_default().push(effect);
+        match effect {
+            Effect::Append(_) => appends.push(effect),
+            // The flushes of the individual inputs are replaced by the single one below.
+            Effect::Flush => {}
+            Effect::Broadcast(_) | Effect::Commit { .. } | Effect::Sealed { .. } => {
+                after_flush.push(effect);
+            }
+            _ => before_flush.push(effect),
+        }
     }
-    if groups.contains_key(&0) && groups.contains_key(&2) && !mutant!(LogNotFlushed) {
-        groups.entry(1).or_default().push(Effect::Flush);
+
+    let needs_flush = !appends.is_empty() && !after_flush.is_empty();
+
+    let mut ordered = appends;
+    ordered.extend(before_flush);
+    if needs_flush && !mutant!(LogNotFlushed) {
+        ordered.push(Effect::Flush);
     }
-    groups.into_values().flatten().collect()
+    ordered.extend(after_flush);
+    ordered
 }
 
 #[cfg(test)]
@@ -231,7 +249,7 @@ mod tests {
     use crate::{input::TimerKind, log_record::LogEntry};
 
     #[test]
-    fn inputs_of_one_turn_are_flushed_once_and_before_anything_is_sent() {
+    fn effects_of_several_inputs_share_one_flush_before_anything_is_sent() {
         let append = |height| {
             Effect::Append(LogRecord {
                 epoch: Epoch(0),

@@ -1,41 +1,45 @@
-//! Standing of a message with respect to the epoch and height being decided.
+//! Classifies a message by comparing its epoch and height with those that this node is deciding.
 
 use axolotl_common::{Epoch, Height};
 
-/// Messages up to this many heights ahead are kept; beyond that only a sync helps. More than the heights decided
-/// while an answer of the sync is on its way: otherwise a node that was behind would never catch up with a busy
-/// chain.
+/// Messages up to this many heights ahead are buffered; a node that is further behind must sync.
+///
+/// The number exceeds the heights that are decided while a sync response is in transit. Otherwise a
+/// node that has fallen behind would never catch up with a busy chain.
 pub(crate) const MAX_FUTURE_HEIGHTS: u64 = 32;
 
-/// Standing of a message.
+/// Where a message lies relative to the epoch and height that this node is deciding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Of a superseded epoch: refused, whatever its height.
+    /// The message is of a superseded epoch, and is refused whatever its height.
     LowerEpoch,
-    /// Of an epoch that this node does not know yet: it cannot judge the message, others are ahead.
+    /// The message is of an epoch that this node does not know yet, so it cannot be authenticated.
+    /// It suggests that other nodes are ahead.
     NewerEpoch,
-    /// About a height below the present one.
+    /// The message is about a height below the current one.
     Past,
-    /// About the present height.
+    /// The message is about the current height.
     Current,
-    /// About one of the next heights.
+    /// The message is about one of the next [`MAX_FUTURE_HEIGHTS`] heights.
     Future,
-    /// About a height too far ahead to be kept.
+    /// The message is about a height too far ahead to be buffered.
     FarFuture,
 }
 
-/// Compares (epoch, height) of a message with the present ones.
-pub(crate) fn standing(ours: (Epoch, Height), theirs: (Epoch, Height)) -> Standing {
-    let ((our_epoch, our_height), (epoch, height)) = (ours, theirs);
-    if epoch < our_epoch {
+/// Compares the epoch and height of a message with this node's current ones. The epoch goes first.
+pub(crate) fn standing(current: (Epoch, Height), message: (Epoch, Height)) -> Standing {
+    let (current_epoch, current_height) = current;
+    let (epoch, height) = message;
+
+    if epoch < current_epoch {
         Standing::LowerEpoch
-    } else if epoch > our_epoch {
+    } else if epoch > current_epoch {
         Standing::NewerEpoch
-    } else if height < our_height {
+    } else if height < current_height {
         Standing::Past
-    } else if height == our_height {
+    } else if height == current_height {
         Standing::Current
-    } else if height.0 - our_height.0 <= MAX_FUTURE_HEIGHTS {
+    } else if height.0 - current_height.0 <= MAX_FUTURE_HEIGHTS {
         Standing::Future
     } else {
         Standing::FarFuture
@@ -47,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_epoch_comes_before_the_height() {
+    fn a_message_is_classified_by_its_epoch_first_and_then_by_its_height() {
         let table = [
             (1, 10, Standing::LowerEpoch),
             (1, 12, Standing::LowerEpoch),

@@ -1,9 +1,11 @@
-//! Messages of heights that this node has not started: kept, within bounds, until it does.
+//! A bounded buffer for the messages of heights that this node has not started yet.
 //!
-//! The core's own buffer takes messages before it checks signatures and drops some kinds of them, so a core receives
-//! no input before its height has started. This buffer takes only authenticated messages, and each validator has its
-//! own share, so that no validator can displace another's messages. Blocks stay with their proposals: a body that was
-//! dropped at the start of its height once blocked a node permanently.
+//! The Tendermint core has such a buffer too, but that one accepts messages before it checks their
+//! signatures, and drops some kinds of them. So the core gets no input before its height starts.
+//!
+//! This buffer accepts only authenticated messages. It has separate *partitions* for each
+//! validator, so that no validator can displace another's messages. A proposal is buffered together
+//! with its block: a node that had the proposal without the block could be stuck at that height.
 
 use std::collections::BTreeMap;
 
@@ -14,88 +16,117 @@ use crate::{
     message::{Message, Payload},
 };
 
-/// Votes kept per validator, two for each height; the highest height gives way first.
+/// Limit on the buffered votes of one validator: a prevote and a precommit for each height.
 const MAX_VOTES_PER_VALIDATOR: usize = 2 * MAX_PROPOSALS_PER_VALIDATOR;
-/// Proposals, with their blocks, kept per validator: one leader may propose at every height.
+/// Limit on the buffered proposals of one validator. One leader may propose at every height.
 const MAX_PROPOSALS_PER_VALIDATOR: usize = MAX_FUTURE_HEIGHTS as usize;
-/// Blocks kept per validator whatever their size.
-const LARGE_PROPOSALS_PER_VALIDATOR: usize = 2;
-/// Bytes of blocks kept per validator when there are more.
+/// Number of proposals of one validator that are buffered however large their blocks are.
+const PROPOSALS_EXEMPT_FROM_BYTE_LIMIT: usize = 2;
+/// Limit on the total size of one validator's buffered blocks, if it has more proposals than
+/// [`PROPOSALS_EXEMPT_FROM_BYTE_LIMIT`].
 const MAX_PROPOSAL_BYTES_PER_VALIDATOR: usize = 1 << 20;
-/// Certificates kept; they have no author.
+/// Limit on all buffered certificates. They have no author, so they share one partition.
 const MAX_CERTIFICATES: usize = 16;
 
+/// A part of the buffer with its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Share {
+enum BufferPartition {
     Votes(PublicKey),
     Proposals(PublicKey),
     Certificates,
 }
 
-/// The buffer.
+/// The buffered messages of future heights.
 #[derive(Debug, Default)]
 pub(crate) struct FutureMessages {
-    shares: BTreeMap<Share, Vec<(u64, Message)>>,
+    /// Each message is stored with its arrival number, which orders messages across partitions.
+    shares: BTreeMap<BufferPartition, Vec<(u64, Message)>>,
     arrivals: u64,
 }
 
 impl FutureMessages {
-    /// Keeps an authenticated message, unless it is a duplicate or the share is full of lower heights.
+    /// Buffers an authenticated message, unless it is a duplicate or its partition is full of
+    /// messages that are needed no later.
     pub(crate) fn push(&mut self, message: Message) {
-        let (share, limit) = match &message.payload {
-            Payload::Vote(vote) => (Share::Votes(vote.vote.validator), MAX_VOTES_PER_VALIDATOR),
+        let (partition, max_messages) = match &message.payload {
+            Payload::Vote(vote) => (
+                BufferPartition::Votes(vote.vote.validator),
+                MAX_VOTES_PER_VALIDATOR,
+            ),
             Payload::Proposal { proposal, .. } => (
-                Share::Proposals(proposal.proposal.proposer),
+                BufferPartition::Proposals(proposal.proposal.proposer),
                 MAX_PROPOSALS_PER_VALIDATOR,
             ),
             Payload::Polka(_) | Payload::Round(_) | Payload::Decided(_) => {
-                (Share::Certificates, MAX_CERTIFICATES)
+                (BufferPartition::Certificates, MAX_CERTIFICATES)
             }
         };
-        let kept = self.shares.entry(share).or_default();
-        if kept.iter().any(|(_, m)| m.payload == message.payload) {
+        let buffered = self.shares.entry(partition).or_default();
+
+        // Compare only the payloads, because each repetition of a message has another copy number.
+        let is_duplicate = buffered
+            .iter()
+            .any(|(_, other)| other.payload == message.payload);
+        if is_duplicate {
             return;
         }
+
         self.arrivals += 1;
-        kept.push((self.arrivals, message));
-        while kept.len() > limit || has_too_large_blocks(kept) {
-            let places = kept.iter().enumerate();
-            let highest = places.max_by_key(|(_, (arrival, m))| (m.height(), *arrival));
-            let Some((place, _)) = highest else { return };
-            kept.remove(place);
+        buffered.push((self.arrivals, message));
+
+        // Evict the message that will be needed last: the newest one of the highest height. This
+        // may be the message that was just added.
+        while buffered.len() > max_messages || exceeds_byte_limit(buffered) {
+            let needed_last = buffered
+                .iter()
+                .enumerate()
+                .max_by_key(|(_, (arrival, message))| (message.height(), *arrival));
+            let Some((index, _)) = needed_last else {
+                return;
+            };
+            buffered.remove(index);
         }
     }
 
-    /// Takes out the messages of a height, in the order of arrival, and drops those of lower heights.
+    /// Removes and returns the messages of a height, in the order of their arrival. Drops the
+    /// messages of lower heights.
     pub(crate) fn take(&mut self, height: Height) -> Vec<Message> {
-        let mut taken = Vec::new();
-        for kept in self.shares.values_mut() {
-            for (arrival, message) in std::mem::take(kept) {
+        let mut of_height = Vec::new();
+        for buffered in self.shares.values_mut() {
+            for (arrival, message) in std::mem::take(buffered) {
                 if message.height() == height {
-                    taken.push((arrival, message));
+                    of_height.push((arrival, message));
                 } else if message.height() > height {
-                    kept.push((arrival, message));
+                    buffered.push((arrival, message));
                 }
             }
         }
-        self.shares.retain(|_, kept| !kept.is_empty());
-        taken.sort_by_key(|(arrival, _)| *arrival);
-        taken.into_iter().map(|(_, message)| message).collect()
+        self.shares.retain(|_, buffered| !buffered.is_empty());
+
+        of_height.sort_by_key(|(arrival, _)| *arrival);
+        of_height.into_iter().map(|(_, message)| message).collect()
     }
 
-    /// Drops everything: the epoch changed.
+    /// Drops all messages, because their epoch has ended or is sealed.
     pub(crate) fn clear(&mut self) {
         self.shares.clear();
     }
 }
 
-fn has_too_large_blocks(kept: &[(u64, Message)]) -> bool {
-    let bytes = kept.iter().map(|(_, message)| match &message.payload {
-        Payload::Proposal { block, .. } => block.len(),
-        _ => 0,
-    });
-    kept.len() > LARGE_PROPOSALS_PER_VALIDATOR
-        && bytes.sum::<usize>() > MAX_PROPOSAL_BYTES_PER_VALIDATOR
+/// Returns whether the blocks in one partition are too large in total.
+fn exceeds_byte_limit(buffered: &[(u64, Message)]) -> bool {
+    if buffered.len() <= PROPOSALS_EXEMPT_FROM_BYTE_LIMIT {
+        return false;
+    }
+
+    let block_bytes: usize = buffered
+        .iter()
+        .map(|(_, message)| match &message.payload {
+            Payload::Proposal { block, .. } => block.len(),
+            _ => 0,
+        })
+        .sum();
+    block_bytes > MAX_PROPOSAL_BYTES_PER_VALIDATOR
 }
 
 #[cfg(test)]
@@ -150,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_crowds_out_another_and_near_heights_come_first() {
+    fn a_flooding_validator_evicts_only_its_own_messages_of_the_highest_height() {
         let mut future = FutureMessages::default();
         for round in 0..1_000 {
             future.push(vote(1, 7, round));
@@ -171,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn small_blocks_are_kept_for_many_heights_and_large_ones_for_two() {
+    fn small_blocks_are_buffered_for_many_heights_and_large_ones_for_two() {
         let mut future = FutureMessages::default();
         for height in (1..=40).rev() {
             future.push(proposal_of(1, height, 10));
@@ -192,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_count_once() {
+    fn copies_of_one_vote_are_buffered_once() {
         let mut future = FutureMessages::default();
         future.push(vote(1, 7, 0));
         future.push(Message {

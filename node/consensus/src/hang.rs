@@ -1,20 +1,24 @@
-//! Tells a hung node from a slow one.
+//! Distinguishes a hung node from a slow one.
 
 use std::time::Duration;
 
 use crate::mutant;
 
-/// Checks in a row that must fail: as long as the registry waits for a silent node.
-const MAX_MISSED: u32 = 15;
+/// Number of checks in a row that a node must fail to count as hung. Together they take as long as
+/// the registry waits for a silent node.
+const MAX_MISSED_CHECKS: u32 = 15;
 
-/// Counts checks instead of time, so that a pause of the whole process or machine is a single miss.
+/// Decides from periodic checks whether this node is hung.
+///
+/// The detector counts checks instead of measuring time, so that a pause of the whole process or
+/// machine is only a single missed check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HangDetector {
     missed: u32,
 }
 
 impl HangDetector {
-    /// Pause between two checks.
+    /// Interval between two checks.
     pub const INTERVAL: Duration = Duration::from_secs(1);
 
     /// Records whether the node has responded or voted since the last check.
@@ -26,8 +30,8 @@ impl HangDetector {
         };
     }
 
-    /// Whether the node must report that it cannot vote.
+    /// Returns whether the node is hung, and must report that it cannot vote.
     pub fn is_hung(self) -> bool {
-        self.missed >= MAX_MISSED && !mutant!(HangUnreported)
+        self.missed >= MAX_MISSED_CHECKS && !mutant!(HangUnreported)
     }
 }

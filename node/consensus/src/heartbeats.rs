@@ -1,16 +1,22 @@
-//! Heartbeats between validators: signs of life while no block is decided. They travel on the path of votes.
+//! Heartbeats between validators, which show that they are alive while no block is decided.
 //!
-//! They serve three rules, none of which the safety of a recovery depends on (docs/decisions/0043-heartbeats-and-exits.md):
+//! Heartbeats travel by the same path as votes. One counts only at the height that it names, and
+//! only once, so replaying it has no effect.
 //!
-//! 1. **Contact.** The seal veto also runs from the last heartbeats of a quorum that may vote, so an idle chain needs no blocks
-//!    to keep it up.
-//! 2. **Idle blocks.** Empty blocks are rare only while every validator's heartbeats arrive and none asks for blocks. Otherwise
-//!    they come every [`WATCHFUL_INTERVAL`], the pace that all failure detection by votes assumes.
-//! 3. **Exits.** The veto shrinks to `exitVetoMs` where `n - q + 1` connected validators, and at least two, have each seen the
-//!    same `n - q + 1` others exit. Every quorum contains one of each group, so no quorum is connected. A directive has no say
-//!    in this, since the authority's key may be stolen.
+//! The *seal veto* is the time after the chain's last sign of life in which a validator refuses to
+//! seal its epoch for a recovery. Heartbeats serve three rules, and the safety of a recovery
+//! depends on none of them (docs/decisions/0043-heartbeats-and-exits.md):
 //!
-//! A heartbeat counts only at the height that it names, and only once: a replay extends nothing.
+//! 1. **Contact.** Heartbeats from a quorum that may vote are a sign of life, just as a block is.
+//!    So an idle chain needs no blocks to keep its veto in force.
+//! 2. **Idle blocks.** Empty blocks are rare only while every validator's heartbeats arrive and
+//!    none asks for blocks. Otherwise they come every [`WATCHFUL_INTERVAL`], the rate that all
+//!    failure detection by votes assumes.
+//! 3. **Exits.** A validator has *exited* if it closed its connection and has sent nothing since.
+//!    With `n` validators and a quorum of `q`, the veto shrinks to `exitVetoMs` once `n - q + 1`
+//!    connected validators, and at least two, each report the exits of the same `n - q + 1` others.
+//!    Every quorum then contains both a reporter and an exited validator, so no quorum is
+//!    connected. No directive can shorten the veto, because the authority's key may be stolen.
 
 mod message;
 #[cfg(test)]
@@ -28,60 +34,76 @@ use crate::{
     mutant,
 };
 
-/// Interval between heartbeats. None is sent before a height has lasted this long, so a busy chain has none.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// A heartbeat is missed, and no longer counts as a witness's, after this long.
+/// Interval between heartbeats. None is sent before a height has lasted this long, so a busy chain
+/// has no heartbeats.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without a heartbeat after which a validator has missed one. The exits that it last reported
+/// then no longer count.
 const MISSED_AFTER: Duration = Duration::from_secs(3);
 const _: () = assert!(MISSED_AFTER.as_millis() <= axolotl_common::genesis::MIN_VETO_MS as u128);
-/// Shortest time between two relays for one author.
-const RELAY_INTERVAL: Duration = Duration::from_millis(250);
-/// Longest interval between empty blocks while there is a reason for them.
+/// Shortest time between two relays of one author's heartbeats.
+const MIN_RELAY_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest interval between empty blocks while a validator asks for blocks or misses heartbeats.
 const WATCHFUL_INTERVAL: Duration = Duration::from_secs(5);
-/// A validator that begins to vote asks for blocks for this long: a rolling upgrade waits to see its votes.
-const PROBATION: Duration = Duration::from_secs(15);
-/// Messages of a validator may still be queued or relayed for this long after its connection has closed.
-const IN_FLIGHT: Duration = Duration::from_secs(1);
-/// One node alone cannot tell the exit of others from a reset of its own connections.
-const MIN_WITNESSES: usize = 2;
+/// How long a validator asks for blocks after it starts to vote. A rolling upgrade waits for the
+/// votes of each restarted validator, and there are no votes without blocks.
+const PROBATION_PERIOD: Duration = Duration::from_secs(15);
+/// How long a validator's messages may still be queued or relayed after its connection has closed.
+const MAX_IN_FLIGHT_TIME: Duration = Duration::from_secs(1);
+/// Fewest validators that must report exits. One node alone cannot distinguish the exit of its
+/// peers from a reset of its own connections.
+const MIN_EXIT_REPORTERS: usize = 2;
 
-/// The newest heartbeat of a validator.
+/// The newest heartbeat that was received from a validator.
 #[derive(Debug)]
 struct Heard {
     heartbeat: PeerHeartbeat,
     at: Now,
-    /// When a heartbeat of this validator was last relayed.
+    /// When this node last relayed any heartbeat of this validator.
     relayed: Now,
 }
 
-/// See the [module](self).
+/// Sends this node's heartbeats, and applies the [three rules](self) to those that it receives.
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     chain: ChainRef,
     key: KeyPair,
+    /// Length of the veto once exits are confirmed; `None` if the chain does not use that rule.
     exit_veto: Option<Duration>,
-    /// Interval between empty blocks while there is a reason for them; `None` where they come that often anyway.
+    /// Interval between empty blocks while they are needed; `None` if they always come that often.
     watchful_interval: Option<Duration>,
+    /// Sequence number of this node's last heartbeat.
     sequence: u64,
     sends_at: Now,
+    /// Since when this node has been able to vote without interruption.
     voting_since: Option<Now>,
+    /// Whether this node asks for frequent empty blocks.
     wants_blocks: bool,
     /// At most one entry for each validator.
     heard: BTreeMap<PublicKey, Heard>,
-    /// Time up to which a quorum that may vote is known to have been alive.
+    /// The latest time at which a quorum that may vote is known to have been alive.
     contact: Option<Now>,
 }
 
 impl Heartbeats {
-    /// Returns the heartbeats of a node; `None` on a chain without any.
+    /// Creates the initial state. Returns `None` if the chain does not use heartbeats.
     pub(crate) fn new(config: &Config) -> Option<Self> {
         let timing = &config.timing;
-        let watchful = WATCHFUL_INTERVAL.min(Duration::from_millis(timing.seal_veto_ms / 3));
-        let idle = Duration::from_millis(timing.empty_block_interval_ms);
-        timing.has_heartbeats().then(|| Self {
+        if !timing.has_heartbeats() {
+            return None;
+        }
+
+        // While heartbeats are missed only blocks renew the veto, so three must fit into one veto.
+        let third_of_veto = Duration::from_millis(timing.seal_veto_ms / 3);
+        let watchful_interval = WATCHFUL_INTERVAL.min(third_of_veto);
+        let idle_interval = Duration::from_millis(timing.empty_block_interval_ms);
+
+        Some(Self {
             chain: config.chain,
             key: config.key.clone(),
             exit_veto: timing.exit_veto_ms.map(Duration::from_millis),
-            watchful_interval: (watchful < idle).then_some(watchful),
+            watchful_interval: (watchful_interval < idle_interval).then_some(watchful_interval),
+            // The incarnation in the high bits keeps sequence numbers rising across restarts.
             sequence: config.incarnation << 32,
             sends_at: Now::ZERO,
             voting_since: None,
@@ -91,214 +113,321 @@ impl Heartbeats {
         })
     }
 
-    /// Returns when the next heartbeat or empty block is due.
+    /// Returns when the next heartbeat or early empty block is due.
     pub(crate) fn wakes_at(&self, driver: &Driver) -> Now {
-        let block = self.block_due(driver);
-        block.map_or(self.sends_at, |due| due.min(self.sends_at))
+        match self.block_due(driver) {
+            Some(block_due_at) => block_due_at.min(self.sends_at),
+            None => self.sends_at,
+        }
     }
 
-    /// Returns this node's heartbeat, if one is due. `has_record`: a planned record waits for a block.
+    /// Returns this node's heartbeat, if one is due. `has_pending_record` says whether a planned
+    /// epoch record waits for a block.
     pub(crate) fn send(
         &mut self,
         now: Now,
         driver: &Driver,
         situation: &Situation,
-        has_record: bool,
+        has_pending_record: bool,
     ) -> Option<SignedHeartbeat> {
         if now < self.sends_at {
             return None;
         }
-        // An exit is reported as soon as it counts: the recovery waits for that.
-        let exits = self.exits(now, driver, situation).map(|(_, counts)| counts);
-        let next_exit = exits.filter(|counts| *counts > now);
-        self.sends_at = next_exit.fold(now + INTERVAL, Now::min);
 
-        let (set, me) = (driver.validators()?, self.key.public());
-        self.heard.retain(|key, _| set.contains(key));
-        let votes = may_vote(driver);
-        self.voting_since = votes.then(|| self.voting_since.unwrap_or(now));
-        self.wants_blocks = self.has_reason_for_blocks(now, driver, situation, has_record);
+        // Send the next heartbeat early if a closed connection starts to count as an exit before
+        // then, because a recovery is waiting for that report.
+        self.sends_at = self
+            .exits(now, driver, situation)
+            .map(|(_, counts_from)| counts_from)
+            .filter(|counts_from| *counts_from > now)
+            .fold(now + HEARTBEAT_INTERVAL, Now::min);
 
-        let is_member = set.contains(&me) && driver.other_volume().is_none() && !driver.is_unfit();
-        if !is_member || now < driver.entered()? + INTERVAL {
+        let validators = driver.validators()?;
+        self.heard.retain(|key, _| validators.contains(key));
+
+        let is_voting = may_vote(driver);
+        self.voting_since = if is_voting {
+            Some(self.voting_since.unwrap_or(now))
+        } else {
+            None
+        };
+        self.wants_blocks = self.needs_frequent_blocks(now, driver, situation, has_pending_record);
+
+        // A sealed validator still sends heartbeats, which say that it may not vote. An unfit node,
+        // or one on the wrong volume, sends none.
+        let own_key = self.key.public();
+        let may_send =
+            validators.contains(&own_key) && driver.other_volume().is_none() && !driver.is_unfit();
+        if !may_send {
             return None;
         }
+
+        // While heights are short, votes already show that this node is alive.
+        if now < driver.entered()? + HEARTBEAT_INTERVAL {
+            return None;
+        }
+
         self.sequence += 1;
         let heartbeat = PeerHeartbeat {
-            epoch: set.epoch(),
+            epoch: validators.epoch(),
             height: driver.height()?,
-            validator: me,
+            validator: own_key,
             sequence: self.sequence,
-            votes,
+            votes: is_voting,
             wants_blocks: self.wants_blocks,
-            exited: self.exited(now, driver, situation),
+            exited: self.exited_validators(now, driver, situation),
         };
         Some(heartbeat.sign(&self.chain, &self.key))
     }
 
-    /// Records a heartbeat that arrived, and returns whether it is to be relayed.
+    /// Records a received heartbeat, and returns whether it is to be relayed.
     pub(crate) fn receive(
         &mut self,
         now: Now,
         driver: &Driver,
         signed: SignedHeartbeat,
     ) -> Admission {
-        let (heartbeat, author) = (&signed.heartbeat, signed.heartbeat.validator);
-        let Some(set) = driver
-            .validators()
-            .filter(|_| is_current(heartbeat, driver))
-        else {
-            return Admission::Ignore("of another height");
+        let heartbeat = &signed.heartbeat;
+        let author = heartbeat.validator;
+
+        let validators = match driver.validators() {
+            Some(validators) if is_of_current_height(heartbeat, driver) => validators,
+            _ => return Admission::Ignore("of another height"),
         };
-        if !set.contains(&author) {
+        if !validators.contains(&author) {
             return Admission::Reject("author is not a validator of the epoch");
         }
-        let is_old = self
-            .current(driver, &author)
-            .is_some_and(|known| known.heartbeat.sequence >= heartbeat.sequence);
-        if author == self.key.public() || (is_old && !mutant!(HeartbeatReplayed)) {
+
+        // A replayed heartbeat must not count again, or it would make a dead validator look alive.
+        let is_replay = self
+            .current_heartbeat_of(driver, &author)
+            .is_some_and(|previous| previous.heartbeat.sequence >= heartbeat.sequence);
+        if author == self.key.public() || (is_replay && !mutant!(HeartbeatReplayed)) {
             return Admission::Ignore("not new");
         }
+
         if !signed.verify(&self.chain) {
             return Admission::Reject("signature does not hold");
         }
-        let relayed = self.heard.get(&author).map(|known| known.relayed);
-        let recently = relayed.filter(|at| now < *at + RELAY_INTERVAL);
-        let heard = Heard {
+
+        // Every new heartbeat counts here, but relays are rate-limited, so that one validator
+        // cannot flood the network.
+        let recently_relayed_at = self
+            .heard
+            .get(&author)
+            .map(|previous| previous.relayed)
+            .filter(|relayed_at| now < *relayed_at + MIN_RELAY_INTERVAL);
+        let received = Heard {
             heartbeat: signed.heartbeat,
             at: now,
-            relayed: recently.unwrap_or(now),
+            relayed: recently_relayed_at.unwrap_or(now),
         };
-        self.heard.insert(author, heard);
-        self.contact = self.contact.max(self.quorum_heard(now, driver));
-        match recently {
-            Some(_) => Admission::Ignore("its author sends too often"),
-            None => Admission::Accept,
+        self.heard.insert(author, received);
+        self.contact = self.contact.max(self.quorum_last_seen(now, driver));
+
+        if recently_relayed_at.is_some() {
+            Admission::Ignore("its author sends too often")
+        } else {
+            Admission::Accept
         }
     }
 
-    /// Returns the time since the last heartbeats of a quorum that may vote.
+    /// Returns the time since heartbeats last showed that a quorum that may vote was alive.
     pub(crate) fn contact(&self, now: Now) -> Option<Duration> {
-        let contact = self.contact.filter(|_| !mutant!(ContactIgnored));
-        contact.map(|at| now.saturating_sub(at))
+        if mutant!(ContactIgnored) {
+            return None;
+        }
+        self.contact.map(|alive_at| now.saturating_sub(alive_at))
     }
 
-    /// Returns when an idle height is to start before its empty block is due, unless further heartbeats arrive.
+    /// Returns when an idle height must start early, ahead of the regular empty-block interval.
+    /// Further heartbeats may postpone that time.
     pub(crate) fn block_due(&self, driver: &Driver) -> Option<Now> {
-        let interval = self.watchful_interval?;
-        let entered = driver.entered()?;
+        let watchful_interval = self.watchful_interval?;
+        let height_entered_at = driver.entered()?;
         if !driver.is_resting() || !may_vote(driver) {
             return None;
         }
-        let reason_from = |key: &PublicKey| match self.current(driver, key) {
-            _ if *key == self.key.public() => self.wants_blocks.then_some(entered),
-            Some(heard) if heard.heartbeat.wants_blocks || !heard.heartbeat.votes => Some(entered),
-            _ if mutant!(MissedHeartbeatStaysIdle) => None,
-            heard => Some(heard.map_or(entered, |heard| heard.at) + MISSED_AFTER),
-        };
-        let members = driver.validators()?.members().iter();
-        let reasons = members.filter_map(|member| reason_from(&member.public_key));
-        Some(reasons.min()?.max(entered + interval))
+
+        let members = driver.validators()?.members();
+        let first_needed_at = members
+            .iter()
+            .filter_map(|member| {
+                self.block_needed_at(driver, &member.public_key, height_entered_at)
+            })
+            .min()?;
+        Some(first_needed_at.max(height_entered_at + watchful_interval))
     }
 
-    /// Returns the shorter veto, if enough validators have seen enough others exit.
+    /// Returns the time from which one validator is a reason for an early empty block: at once if
+    /// it asks for blocks or may not vote, and otherwise when its next heartbeat is missed.
+    fn block_needed_at(
+        &self,
+        driver: &Driver,
+        validator: &PublicKey,
+        height_entered_at: Now,
+    ) -> Option<Now> {
+        if *validator == self.key.public() {
+            return self.wants_blocks.then_some(height_entered_at);
+        }
+
+        let latest = self.current_heartbeat_of(driver, validator);
+        let needs_block_now =
+            latest.is_some_and(|latest| latest.heartbeat.wants_blocks || !latest.heartbeat.votes);
+        if needs_block_now {
+            return Some(height_entered_at);
+        }
+
+        if mutant!(MissedHeartbeatStaysIdle) {
+            return None;
+        }
+        let last_seen_at = latest.map_or(height_entered_at, |latest| latest.at);
+        Some(last_seen_at + MISSED_AFTER)
+    }
+
+    /// Returns the shorter veto, if enough validators report that enough others have exited.
     pub(crate) fn exit_veto(
         &self,
         now: Now,
         driver: &Driver,
         situation: &Situation,
     ) -> Option<Duration> {
-        let (veto, set) = (self.exit_veto?, driver.validators()?);
-        let blocking = set.blocking();
-        let exits_needed = if mutant!(OneExitSuffices) {
+        let shorter_veto = self.exit_veto?;
+
+        // Every quorum contains at least one member of any group of this size.
+        let blocking_count = driver.validators()?.blocking();
+        let required_exits = if mutant!(OneExitSuffices) {
             1
         } else {
-            blocking
+            blocking_count
         };
-        let exited = self.exited(now, driver, situation);
-        let is_witness = |(key, heard): &(&PublicKey, &Heard)| {
-            let is_connected = situation.peers.iter().any(|peer| peer.key == **key);
-            let is_fresh = is_current(&heard.heartbeat, driver) && now < heard.at + MISSED_AFTER;
-            let theirs = &heard.heartbeat.exited;
-            let shared = exited.iter().filter(|key| theirs.contains(key)).count();
-            ((is_connected && is_fresh) || mutant!(StaleWitness)) && shared >= exits_needed
+        let required_reporters = if mutant!(LoneWitness) {
+            1
+        } else {
+            blocking_count.max(MIN_EXIT_REPORTERS)
         };
-        let own = usize::from(driver.is_validator() && exited.len() >= exits_needed);
-        let witnesses = own + self.heard.iter().filter(is_witness).count();
-        let needed = match mutant!(LoneWitness) {
-            true => 1,
-            false => blocking.max(MIN_WITNESSES),
-        };
-        (witnesses >= needed || mutant!(ExitsAssumed)).then_some(veto)
+
+        let exited_here = self.exited_validators(now, driver, situation);
+        let is_self_reporter = driver.is_validator() && exited_here.len() >= required_exits;
+        let mut reporters = usize::from(is_self_reporter);
+
+        // A peer's report counts only for exits that this node has seen too, and only while that
+        // peer is connected and sends heartbeats. An older report may no longer be true.
+        for (author, latest) in &self.heard {
+            let is_connected = situation.peers.iter().any(|peer| peer.key == *author);
+            let is_fresh =
+                is_of_current_height(&latest.heartbeat, driver) && now < latest.at + MISSED_AFTER;
+            let is_report_usable = (is_connected && is_fresh) || mutant!(StaleWitness);
+
+            let confirmed_exits = exited_here
+                .iter()
+                .filter(|key| latest.heartbeat.exited.contains(key))
+                .count();
+            if is_report_usable && confirmed_exits >= required_exits {
+                reporters += 1;
+            }
+        }
+
+        let are_exits_confirmed = reporters >= required_reporters || mutant!(ExitsAssumed);
+        are_exits_confirmed.then_some(shorter_veto)
     }
 
-    /// Returns whether something waits for votes or heights, as far as this node knows.
-    fn has_reason_for_blocks(
+    /// Returns whether this node knows of anything that waits for votes or for further heights.
+    fn needs_frequent_blocks(
         &self,
         now: Now,
         driver: &Driver,
         situation: &Situation,
-        has_record: bool,
+        has_pending_record: bool,
     ) -> bool {
-        let is_on_probation = self.voting_since.is_some_and(|at| now < at + PROBATION);
-        let misses_votes = driver.last_votes().any(|last| last.missing_since.is_some());
-        let (forks, height) = (situation.forks, situation.head.height.next());
-        let has_change = has_record
-            || forks.newest() > forks.at(height)
-            || situation.params.seen_from(height).next.is_some();
-        let reasons = [
-            is_on_probation && !mutant!(RestartStaysIdle),
-            misses_votes && !mutant!(MissingVotesStayIdle),
-            has_change && !mutant!(PendingChangeStaysIdle),
-        ];
-        reasons.contains(&true)
+        let is_on_probation = self
+            .voting_since
+            .is_some_and(|since| now < since + PROBATION_PERIOD);
+        let is_validator_missing = driver.last_votes().any(|last| last.missing_since.is_some());
+
+        // Epoch records, forks and parameter changes only take effect as the chain grows.
+        let next_height = situation.head.height.next();
+        let has_pending_change = has_pending_record
+            || situation.forks.newest() > situation.forks.at(next_height)
+            || situation.params.seen_from(next_height).next.is_some();
+
+        let must_show_own_votes = is_on_probation && !mutant!(RestartStaysIdle);
+        let awaits_missing_votes = is_validator_missing && !mutant!(MissingVotesStayIdle);
+        let awaits_later_height = has_pending_change && !mutant!(PendingChangeStaysIdle);
+        must_show_own_votes || awaits_missing_votes || awaits_later_height
     }
 
-    /// Returns the newest heartbeat of a validator, if it is of the present height.
-    fn current(&self, driver: &Driver, validator: &PublicKey) -> Option<&Heard> {
-        let heard = self.heard.get(validator);
-        heard.filter(|heard| is_current(&heard.heartbeat, driver))
+    /// Returns the newest heartbeat of a validator, if it is of the current height.
+    fn current_heartbeat_of(&self, driver: &Driver, validator: &PublicKey) -> Option<&Heard> {
+        self.heard
+            .get(validator)
+            .filter(|latest| is_of_current_height(&latest.heartbeat, driver))
     }
 
-    /// Returns the latest time by which a quorum that may vote was heard at the present height, this node included.
-    fn quorum_heard(&self, now: Now, driver: &Driver) -> Option<Now> {
-        let voters = self.heard.values().filter(|heard| {
-            let votes = heard.heartbeat.votes || mutant!(SealedKeepsContact);
-            votes && is_current(&heard.heartbeat, driver)
-        });
-        let mut times: Vec<Now> = voters.map(|heard| heard.at).collect();
-        times.extend(may_vote(driver).then_some(now));
-        times.sort_unstable();
+    /// Returns the latest time since which a whole quorum that may vote has been seen at the
+    /// current height. This node counts as seen now.
+    fn quorum_last_seen(&self, now: Now, driver: &Driver) -> Option<Now> {
+        let mut last_seen_times: Vec<Now> = self
+            .heard
+            .values()
+            .filter(|latest| latest.heartbeat.votes || mutant!(SealedKeepsContact))
+            .filter(|latest| is_of_current_height(&latest.heartbeat, driver))
+            .map(|latest| latest.at)
+            .collect();
+        if may_vote(driver) {
+            last_seen_times.push(now);
+        }
+
+        // Of the most recently seen validators that form a quorum, take the oldest time.
+        last_seen_times.sort_unstable();
         let quorum = driver.validators()?.quorum();
-        times.into_iter().rev().nth(quorum - 1)
+        last_seen_times.into_iter().rev().nth(quorum - 1)
     }
 
-    /// Returns the validators that closed their connection and were not heard since, each with the time from which that counts as
-    /// an exit. One that is still heard through others is alive, whatever became of its connection.
+    /// Returns the validators that closed their connection and have sent nothing since, each with
+    /// the time from which that counts as an exit.
     fn exits(
         &self,
         now: Now,
         driver: &Driver,
         situation: &Situation,
     ) -> impl Iterator<Item = (PublicKey, Now)> {
-        situation.closed.iter().filter_map(move |(key, age)| {
-            let wait = match mutant!(ExitsAtOnce) {
-                true => Duration::ZERO,
-                false => self.exit_veto?,
-            };
-            let voted = driver.last_votes().find(|last| last.validator == *key)?.at;
-            let heard = self.heard.get(key).map_or(voted, |h| h.at.max(voted));
-            let closed = now.saturating_sub(*age);
-            let is_gone = heard <= closed + IN_FLIGHT || mutant!(RelayedCountsAsExited);
-            is_gone.then_some((*key, closed + wait))
-        })
+        situation
+            .closed
+            .iter()
+            .filter_map(move |(key, closed_for)| {
+                let grace_period = if mutant!(ExitsAtOnce) {
+                    Duration::ZERO
+                } else {
+                    self.exit_veto?
+                };
+
+                let last_vote_at = driver.last_votes().find(|last| last.validator == *key)?.at;
+                let last_seen_at = match self.heard.get(key) {
+                    Some(latest) => latest.at.max(last_vote_at),
+                    None => last_vote_at,
+                };
+
+                // A validator whose messages still arrive through other peers is alive, whatever
+                // happened to its connection with this node.
+                let closed_at = now.saturating_sub(*closed_for);
+                let is_gone = last_seen_at <= closed_at + MAX_IN_FLIGHT_TIME
+                    || mutant!(RelayedCountsAsExited);
+                is_gone.then_some((*key, closed_at + grace_period))
+            })
     }
 
-    /// Returns the validators that this node has seen exit.
-    fn exited(&self, now: Now, driver: &Driver, situation: &Situation) -> Vec<PublicKey> {
-        let exits = self.exits(now, driver, situation);
-        let counted = exits.filter(|(_, counts)| *counts <= now);
-        counted.map(|(key, _)| key).collect()
+    /// Returns the validators that count as exited by now, as far as this node can see.
+    fn exited_validators(
+        &self,
+        now: Now,
+        driver: &Driver,
+        situation: &Situation,
+    ) -> Vec<PublicKey> {
+        self.exits(now, driver, situation)
+            .filter(|(_, counts_from)| *counts_from <= now)
+            .map(|(key, _)| key)
+            .collect()
     }
 }
 
@@ -306,6 +435,7 @@ fn may_vote(driver: &Driver) -> bool {
     driver.votes() && !driver.is_unfit()
 }
 
-fn is_current(heartbeat: &PeerHeartbeat, driver: &Driver) -> bool {
-    (driver.epoch(), driver.height()) == (Some(heartbeat.epoch), Some(heartbeat.height))
+/// Returns whether a heartbeat names the epoch and height that the driver is deciding.
+fn is_of_current_height(heartbeat: &PeerHeartbeat, driver: &Driver) -> bool {
+    driver.epoch() == Some(heartbeat.epoch) && driver.height() == Some(heartbeat.height)
 }

@@ -1,45 +1,57 @@
-//! Heavy rounds: a first round that waits for one slow transaction, and the share of the chain's time that such rounds get.
+//! Heavy rounds, and the limit on their share of the chain's time.
 //!
-//! Only timeouts change, on which safety does not depend. See docs/decisions/0065-heavy-blocks.md.
+//! A *heavy* transaction is too slow for an ordinary block, so it gets a block of its own. The
+//! leader announces that block, and round 0 then waits longer for it: that is a *heavy round*. All
+//! other transactions wait too, so a pause must follow before the next heavy round.
+//!
+//! A heavy round only changes timeouts, on which safety does not depend. See
+//! docs/decisions/0065-heavy-blocks.md.
 
 use std::time::Duration;
 
-use axolotl_common::{Height, genesis::MIN_HALT_MS};
+use axolotl_common::{Height, genesis::MIN_HALT_MS, sim_assert};
 
 use crate::{input::Now, mutant};
 
-/// Time that a heavy round adds to the propose timeout. With one empty-block interval before it, it stays below the default
-/// seal veto.
+/// Time that a heavy round adds to the propose timeout. Even after a whole empty-block interval,
+/// such a round ends within the default seal veto.
 pub const HEAVY_TIMEOUT: Duration = Duration::from_secs(8);
 const _: () = assert!(HEAVY_TIMEOUT.as_millis() < MIN_HALT_MS as u128);
 /// Longest pause between two heavy rounds.
 pub const MAX_HEAVY_PAUSE: Duration = pause_after(HEAVY_TIMEOUT);
-/// Heavy rounds take at most one part in this many of the time, and of the heights.
-const PARTS: u32 = 3;
-/// The time beyond this in each heavy round takes at most a tenth of the chain's: nine in ten transactions wait less.
-const TOLERABLE: Duration = Duration::from_millis(2_500);
+/// Heavy rounds take at most one in this many heights, and the same fraction of the time.
+const HEAVY_SHARE_DIVISOR: u32 = 3;
+/// Delay that other transactions can tolerate. The time by which heavy rounds exceed it is limited
+/// to a tenth of the chain's time, so nine in ten transactions are delayed by less.
+const TOLERABLE_DELAY: Duration = Duration::from_millis(2_500);
 
-const fn pause_after(took: Duration) -> Duration {
-    let by_share = took.saturating_mul(PARTS);
-    let by_latency = took.saturating_sub(TOLERABLE).saturating_mul(10);
-    let period = if by_share.as_nanos() > by_latency.as_nanos() {
-        by_share
+/// Returns the pause that must follow a heavy round of this duration.
+const fn pause_after(duration: Duration) -> Duration {
+    // The period runs from the start of one heavy round to the start of the next. Each of the two
+    // limits requires a minimum period, and the longer one applies.
+    let period_for_share = duration.saturating_mul(HEAVY_SHARE_DIVISOR);
+    let period_for_delay = duration.saturating_sub(TOLERABLE_DELAY).saturating_mul(10);
+    let period = if period_for_share.as_nanos() > period_for_delay.as_nanos() {
+        period_for_share
     } else {
-        by_latency
+        period_for_delay
     };
-    period.saturating_sub(took)
+
+    period.saturating_sub(duration)
 }
 
-/// The current heavy round and the last one, whichever validators led them.
+/// The running heavy round and the previous one, whichever validators led them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HeavyRounds {
-    /// When the current one was announced.
+    /// When the running heavy round was announced; `None` if none is running.
     announced: Option<Now>,
-    /// Lowest height of the next one.
+    /// Lowest height at which the next heavy round may run.
     next_height: Height,
+    /// When the previous heavy round ended.
     ended: Now,
+    /// How long the previous heavy round took. After a failure it is raised, to extend the pause.
     took: Duration,
-    /// How many have failed in a row.
+    /// How many heavy rounds in a row have decided no block.
     failures: u32,
 }
 
@@ -48,60 +60,78 @@ impl HeavyRounds {
         self.announced.is_some()
     }
 
-    /// Returns the time until this node may lead a heavy round.
+    /// Returns the time until the pause after the previous heavy round is over.
     pub(crate) fn pause_left(&self, now: Now) -> Duration {
-        (self.ended + pause_after(self.took)).saturating_sub(now)
+        let pause_ends_at = self.ended + pause_after(self.took);
+        pause_ends_at.saturating_sub(now)
     }
 
+    /// Returns whether this node may announce a heavy round of its own.
     pub(crate) fn may_lead(&self, now: Now, height: Height) -> bool {
         height >= self.next_height && self.pause_left(now).is_zero()
     }
 
-    /// Returns whether another leader gets a heavy round. This is more lenient than [`Self::may_lead`], since each node measures
-    /// by itself: a byzantine leader gets half of the time.
+    /// Returns whether this node accepts a leader's announcement of a heavy round.
+    ///
+    /// This requires a shorter pause than [`Self::may_lead`], because each node measures the
+    /// previous round by itself, and an honest leader must not be refused. A Byzantine leader can
+    /// therefore take up to half of the time.
     pub(crate) fn may_follow(&self, now: Now, height: Height) -> bool {
-        (height >= self.next_height && now >= self.ended + self.took) || mutant!(HeavyWithoutPause)
+        let has_paused_enough = height >= self.next_height && now >= self.ended + self.took;
+        has_paused_enough || mutant!(HeavyWithoutPause)
     }
 
+    /// Starts a heavy round at this height.
     pub(crate) fn start(&mut self, now: Now, height: Height) {
         self.announced = Some(now);
-        self.next_height = Height(height.0.saturating_add(PARTS.into()));
+        self.next_height = Height(height.0.saturating_add(HEAVY_SHARE_DIVISOR.into()));
     }
 
+    /// Ends the running heavy round, if there is one, and resets the back-off.
     pub(crate) fn end(&mut self, now: Now) {
         if self.is_running() {
-            (self.ended, self.took) = (now, self.elapsed(now));
-            (self.announced, self.failures) = (None, 0);
+            self.ended = now;
+            self.took = self.elapsed(now);
+            self.announced = None;
+            self.failures = 0;
         }
     }
 
-    /// Ends a round that decided nothing, and backs off: validators of release 0.4 end each such round early, and every failure
-    /// shrinks the next blocks.
+    /// Ends a heavy round that decided no block, and backs off.
     pub(crate) fn fail(&mut self, now: Now) {
-        let failures = self.failures.saturating_add(1);
+        sim_assert!(self.is_running(), "a heavy round is running");
+
+        let consecutive_failures = self.failures.saturating_add(1);
         self.end(now);
-        self.failures = failures;
-        self.took = TOLERABLE
-            .saturating_mul(failures)
+        self.failures = consecutive_failures;
+
+        // Validators of release 0.4 end every heavy round early, so a failed round may be short,
+        // and would be retried soon. Each failure also shrinks the build budget of the next blocks.
+        // So count the round as longer with each failure, which extends the pause.
+        self.took = TOLERABLE_DELAY
+            .saturating_mul(consecutive_failures)
             .clamp(self.took, HEAVY_TIMEOUT);
     }
 
-    /// Returns whether the first round of this height was or is a heavy one.
+    /// Returns whether the latest heavy round, running or ended, started at this height.
     pub(crate) fn includes(&self, height: Height) -> bool {
-        self.next_height.0 == height.0.saturating_add(PARTS.into())
+        self.next_height.0 == height.0.saturating_add(HEAVY_SHARE_DIVISOR.into())
     }
 
-    /// Returns how much of [`HEAVY_TIMEOUT`] the current round has used; zero without one.
+    /// Returns how much of [`HEAVY_TIMEOUT`] the running heavy round has used; zero without one.
     pub(crate) fn elapsed(&self, now: Now) -> Duration {
-        now.saturating_sub(self.announced.unwrap_or(now))
-            .min(HEAVY_TIMEOUT)
+        match self.announced {
+            Some(announced_at) => now.saturating_sub(announced_at).min(HEAVY_TIMEOUT),
+            None => Duration::ZERO,
+        }
     }
 
-    /// Returns how much of [`HEAVY_TIMEOUT`] the current round has left; zero without one.
+    /// Returns how much of [`HEAVY_TIMEOUT`] the running heavy round has left; zero without one.
     pub(crate) fn left(&self, now: Now) -> Duration {
-        match self.is_running() && !mutant!(HeavyRoundNotExtended) {
-            true => HEAVY_TIMEOUT - self.elapsed(now),
-            false => Duration::ZERO,
+        if self.is_running() && !mutant!(HeavyRoundNotExtended) {
+            HEAVY_TIMEOUT - self.elapsed(now)
+        } else {
+            Duration::ZERO
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Inputs of the driver.
+//! The inputs of the driver, and its configuration.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use crate::{
     proposer::Terms,
 };
 
-/// A point in time on a monotonic clock: time since the start of the process, or of the simulation.
+/// A point in time on a monotonic clock: the time since the start of the process or simulation.
 pub type Now = Duration;
 
-/// The fields of an encoded block that the driver needs, read from its header without executing the block.
+/// The fields of a block's header that the driver needs. They are read without executing the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockSummary {
     /// Hash of the block.
@@ -27,29 +27,31 @@ pub struct BlockSummary {
     pub height: Height,
     /// Validator that built the block.
     pub builder: PublicKey,
-    /// Whether the block carries a record.
+    /// Whether the block carries an epoch record.
     pub has_record: bool,
 }
 
 /// Configuration of a driver.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Chain; part of everything signed.
+    /// The identity of the chain, which every signature covers.
     pub chain: ChainRef,
-    /// Key of this node. The node votes while the key is in the validator set and follows otherwise.
+    /// Key of this node. While the key is not in the validator set, the node follows consensus
+    /// without voting.
     pub key: KeyPair,
-    /// Data directory of this node. In an epoch whose record names another one for the key, the node signs nothing:
-    /// its log lacks what that other volume signed.
+    /// ID of this node's data directory. If an epoch record names another volume for the key, the
+    /// node signs nothing in that epoch, because its log lacks the votes signed from that volume.
     pub volume: VolumeId,
-    /// Number of starts of the data directory: makes copies of a message differ across restarts.
+    /// How often the data directory has been started. It keeps [`Message::copy`] numbers unique
+    /// across restarts.
     pub incarnation: u64,
-    /// Timing of the chain.
+    /// The chain's timeouts and block intervals.
     pub timing: Timing,
     /// How long a validator leads.
     pub terms: Terms,
-    /// Largest encoded block, bytes.
+    /// Maximum size of an encoded block.
     pub max_block_bytes: usize,
-    /// Reads the header of an encoded block; `None` when the bytes are not a block.
+    /// Reads the header of an encoded block. Returns `None` if the bytes are not a block.
     pub summary: fn(&[u8]) -> Option<BlockSummary>,
 }
 
@@ -60,19 +62,19 @@ pub struct HeightStart {
     pub height: Height,
     /// Validators of the epoch that governs the height.
     pub validators: Arc<ValidatorSet>,
-    /// Builder of the block below; `None` above the genesis.
+    /// Builder of the parent block; `None` if the parent is the genesis.
     pub last_builder: Option<PublicKey>,
-    /// Start of the key of the validator that the builder of the block below names to build this one.
+    /// Key prefix of the validator that the parent block's header names as the next leader.
     pub successor: Option<KeyPrefix>,
-    /// Validators that governed the block below, when that block is of another epoch.
+    /// Validators of the parent block, if that block is of another epoch.
     pub previous_validators: Option<Arc<ValidatorSet>>,
-    /// Certificate of the block below, for nodes that still vote on it.
+    /// Certificate of the parent block, which is sent to nodes that still vote on that block.
     pub last_certificate: Option<CommitCertificate>,
     /// Values that replace those of the [`Config`] from this height on.
     pub limits: Option<HeightLimits>,
 }
 
-/// The parameters of consensus that a record can change.
+/// The parameters of consensus that an epoch record can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeightLimits {
     /// See [`Timing::min_block_interval_ms`].
@@ -81,7 +83,7 @@ pub struct HeightLimits {
     pub empty_block_interval_ms: u64,
     /// See [`Config::max_block_bytes`].
     pub max_block_bytes: usize,
-    /// Gas limit of a block; `None` where a full one would raise the base fee.
+    /// The gas limit of a block, if the fee is fixed. `None` if full blocks raise the base fee.
     pub fixed_fee_gas_limit: Option<u64>,
 }
 
@@ -96,17 +98,17 @@ pub enum TimerKind {
     Precommit,
     /// Interval at which the votes of an unfinished round are sent again.
     Rebroadcast,
-    /// Earliest start of the next block.
+    /// The pause between two heights.
     NextBlock,
-    /// Interval of empty blocks on an idle chain.
+    /// Time after which an idle height starts, to decide an empty block.
     EmptyBlock,
-    /// Time for which a busy proposer lets transactions gather before it builds the block of round 0.
+    /// Time for which a busy proposer lets transactions gather before it builds its round 0 block.
     Gather,
     /// Grace period for the proposal of a leader whose connection has closed.
     Suspect,
-    /// Grace period before a sync, when others seem to be ahead.
+    /// Delay before a sync, or between two requests for one, while other nodes seem to be ahead.
     Behind,
-    /// Interval at which the amnesia check asks again.
+    /// Interval at which the amnesia check repeats its question.
     Amnesia,
 }
 
@@ -115,29 +117,30 @@ pub enum TimerKind {
 pub struct TimerId {
     /// Height at which the timer was set.
     pub height: Height,
-    /// Round for which the timer was set; 0 where rounds do not matter.
+    /// Round for which the timer was set; 0 for timers that do not belong to a round.
     pub round: Round,
     /// Kind of the timer.
     pub kind: TimerKind,
 }
 
-/// Judgement of a block by execution.
+/// The result of executing a proposed block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The block may be voted for.
     Valid,
-    /// The block may not be voted for: every execution says so. The application logs the reason.
+    /// The block may not be voted for, and every node that executes it finds the same. The
+    /// application logs the reason.
     Invalid,
-    /// The block was not executed to its end, or is early by this node's clock. This says nothing about the block, so
-    /// it is neither logged nor remembered.
+    /// The execution did not finish, or the block's timestamp is too far ahead of the local clock.
+    /// The block may still be valid, so this verdict is neither logged nor cached.
     NotYet,
 }
 
 /// Inputs of the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The block below `height` is durable, decided by votes or taken from sync: go to this height,
-    /// and abandon a lower one. At the same height a newer epoch takes the place of the older.
+    /// Start this height, and abandon a lower one. The parent block is durable, whether votes or
+    /// sync brought it. The current height can start again under a newer epoch.
     Begin(HeightStart),
     /// A message arrived.
     Message(Message),
@@ -153,9 +156,9 @@ pub enum Input {
         block: Hash,
         /// The encoded block.
         bytes: Bytes,
-        /// Number of its transactions.
+        /// Number of transactions in the block.
         transactions: usize,
-        /// Gas that they used.
+        /// Gas that the transactions used.
         gas: u64,
     },
     /// Answer to [`crate::Effect::CheckBlock`].
@@ -166,44 +169,52 @@ pub enum Input {
         round: Round,
         /// Hash of the block.
         block: Hash,
-        /// The verdict.
+        /// The result of the execution.
         verdict: Verdict,
     },
-    /// Whether there is something to put into a block: an executable transaction or a pending record.
+    /// Whether there is *work* to put into a block: an executable transaction or an epoch record.
     Work(bool),
-    /// Whether all of that work is heavy transactions.
+    /// Whether all waiting work is heavy transactions, which are too slow for an ordinary block.
     OnlyHeavy(bool),
-    /// A validator, which may be this node, has started to execute a heavy transaction for its block of round 0.
+    /// A validator, which may be this node, has started to execute a heavy transaction for its
+    /// block of round 0.
     HeavyBlock {
         /// Height of the block.
         height: Height,
-        /// The validator.
+        /// The validator that is building the block.
         builder: PublicKey,
     },
-    /// Number of executable transactions that the last block left in the pool. Precedes [`Input::Begin`].
+    /// Number of executable transactions that the last block left in the txpool. The shell sends
+    /// this before [`Input::Begin`].
     Backlog(usize),
-    /// Time since a transaction last became executable. Precedes the timer [`TimerKind::NextBlock`].
+    /// Time since a transaction last became executable. The shell sends this before the timer
+    /// [`TimerKind::NextBlock`].
     Quiet(Duration),
-    /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time.
+    /// A peer reports the highest vote by this node that it holds. This answers
+    /// [`crate::Effect::AskHighestVotes`], but may also arrive at any later time.
     HighestVoteSeen(Testimony),
-    /// A vote of this node from a certificate. It may expose a lost vote, but answers nothing.
+    /// A vote by this node was found in a certificate. It may show that the log has lost votes, but
+    /// does not count as an answer to the amnesia check.
     OwnVoteSeen(SignedVote),
-    /// A verified certificate above the head.
+    /// A commit certificate for a block above this node's head was verified.
     Certified(CommitCertificate),
-    /// The start of the epoch whose verified record ends the one in force.
+    /// A verified epoch record proves that earlier epochs have ended. The value is the position at
+    /// which the new epoch starts.
     EpochEnded(Frontier),
-    /// Whether the registry holds this validator as an old copy. A hold must precede the replay.
+    /// Whether the registry forbids this validator to vote, because its disk seems to be an old
+    /// copy. A hold must be set before [`Driver::replay`](crate::Driver::replay).
     Hold(bool),
-    /// Answer to [`crate::Effect::AskHighestVotes`], or at any other time: a peer holds this node's signed statement
-    /// that it is sealed.
+    /// A peer holds this node's signed statement that it has sealed an epoch. This may come in
+    /// answer to [`crate::Effect::AskHighestVotes`], or at any other time.
     SealSeen(SealNote),
-    /// This node is about to stop: if it leads, it names another leader in its next block, and proposes that at once.
+    /// This node is about to stop. If it is the leader, it proposes a block at once, and names
+    /// another leader in that block.
     Leave,
-    /// Round trips to peers, as the network last measured them. They replace those known before.
+    /// The round-trip times that the network layer last measured. They replace all earlier ones.
     RoundTrips(Vec<(PublicKey, Duration)>),
     /// The last connection to this peer has closed.
     Disconnected(PublicKey),
-    /// An event for the [agent](crate::agent). Only a [`Validator`](crate::Validator) has an agent; the driver alone
-    /// ignores this input.
+    /// An event for the [agent](crate::agent). Only a [`Validator`](crate::Validator) has an agent;
+    /// a driver by itself ignores this input.
     Agent(Box<AgentInput>),
 }

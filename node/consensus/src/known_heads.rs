@@ -1,4 +1,5 @@
-//! How far the validators are, as each reported it last: which blocks another node may still need.
+//! Tracks the chain head that each validator last reported, so that this node does not prune blocks
+//! that a validator may still have to fetch.
 
 #[cfg(test)]
 mod tests;
@@ -9,61 +10,80 @@ use axolotl_common::{Height, PublicKey, ValidatorSet};
 
 use crate::{input::Now, mutant};
 
-/// The head of a validator that is away counts for so long: it may come back and need what follows.
-const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
+/// How long the head of a disconnected validator counts. The validator may come back within this
+/// time, and need the blocks above its head.
+const REPORTED_HEAD_TTL: Duration = Duration::from_secs(24 * 3_600);
 
-/// The heads of validators as they reported them last. There is one for each validator of the last day.
+/// The last reported head of each node that has been a validator within the last day.
 #[derive(Debug)]
 pub struct KnownHeads {
     started: Now,
+    /// The height of each validator's head, and when the validator reported it.
     known: BTreeMap<PublicKey, (Height, Now)>,
 }
 
 impl KnownHeads {
     /// Creates an empty list when the node starts.
-    pub fn new(started: Now) -> Self {
+    pub fn new(started_at: Now) -> Self {
         Self {
-            started,
+            started: started_at,
             known: BTreeMap::new(),
         }
     }
 
-    /// Forgets the validators that are in none of `sets`. Where full copies exist, those can fetch their blocks there.
+    /// Forgets the validators that are in none of `sets`. This is for chains with full copies, from
+    /// which a replaced validator can fetch any block.
     pub fn forget_replaced(&mut self, sets: &[Option<&ValidatorSet>]) {
         self.known
             .retain(|key, _| sets.iter().flatten().any(|set| set.contains(key)));
     }
 
-    /// Notes the `reports` of connected peers, and returns the lowest head of the validators of the epochs `sets`, of which the
-    /// first is in force; `None` while a quorum is not heard: a validator that is needed to go on may need any block.
+    /// Records the heads that connected peers report, and returns the lowest head of any other
+    /// validator. `sets` has the validators of the current epoch, then those of earlier epochs.
+    ///
+    /// Returns `None` while less than a quorum is connected. The chain then needs an absent
+    /// validator in order to continue, and that validator may need any block.
     pub fn needed(
         &mut self,
         now: Now,
-        own: &PublicKey,
+        own_key: &PublicKey,
         sets: &[Option<&ValidatorSet>],
-        reports: &BTreeMap<PublicKey, Height>,
+        peer_heads: &BTreeMap<PublicKey, Height>,
     ) -> Option<Height> {
-        let in_force = sets.first().copied().flatten()?;
-        let members = sets.iter().flatten().flat_map(|set| set.members());
-        let others = members.map(|member| member.public_key);
-        let others: Vec<PublicKey> = others.filter(|key| key != own).collect();
-        for key in &others {
-            // One that was not heard since the start may stand anywhere.
-            let first = (Height(0), self.started);
-            let known = self.known.entry(*key).or_insert(first);
-            if let Some(height) = reports.get(key) {
-                *known = (*height, now);
+        let current_set = sets.first().copied().flatten()?;
+
+        let other_validators = sets
+            .iter()
+            .flatten()
+            .flat_map(|set| set.members())
+            .map(|member| member.public_key)
+            .filter(|key| key != own_key);
+        for key in other_validators {
+            // A validator that has not reported since this node started may be at any height, so
+            // assume that it needs every block.
+            let head = self.known.entry(key).or_insert((Height(0), self.started));
+            if let Some(height) = peer_heads.get(&key) {
+                *head = (*height, now);
             }
         }
         self.known
-            .retain(|_, (_, at)| now.saturating_sub(*at) < REMEMBERED);
-        let heard = in_force.members().iter().map(|member| member.public_key);
-        let heard = heard.filter(|key| key == own || reports.contains_key(key));
-        if heard.count() < in_force.quorum() {
+            .retain(|_, (_, reported_at)| now.saturating_sub(*reported_at) < REPORTED_HEAD_TTL);
+
+        let connected_validators = current_set
+            .members()
+            .iter()
+            .map(|member| member.public_key)
+            .filter(|key| key == own_key || peer_heads.contains_key(key))
+            .count();
+        if connected_validators < current_set.quorum() {
             return None;
         }
-        let heads = self.known.values().map(|(height, _)| *height);
-        let lowest = heads.min().filter(|_| !mutant!(PrunedAboveHeads));
-        Some(lowest.unwrap_or(Height(u64::MAX)))
+
+        let lowest_head = self.known.values().map(|(height, _)| *height).min();
+        match lowest_head {
+            Some(height) if !mutant!(PrunedAboveHeads) => Some(height),
+            // Without other validators, no block has to be kept for them.
+            _ => Some(Height(u64::MAX)),
+        }
     }
 }

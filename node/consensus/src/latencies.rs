@@ -1,13 +1,23 @@
-//! Distances between the validators: for timeouts, and for the choice of a successor.
+//! Measures the latencies between validators, to extend timeouts and to choose the next leader.
 //!
-//! The network measures round trips to its peers, also to those that never lead. They extend the timeouts of the
-//! genesis, which are meant for one site.
+//! **Timeouts.** The timeouts of the genesis are meant for validators in one data centre. They are
+//! extended by the round trips that the network layer measures to every peer, whether or not that
+//! peer ever leads.
 //!
-//! How well *another* validator would lead is only seen while it does. Between a proposal and a prevote as they arrive
-//! here lie the way from the leader to the voter, the execution there, and the difference of their ways to this node,
-//! which the round trips give. The quorum's share of these times is the *reach* of a leader. Each validator leads in
-//! each cycle, so each reach is measured again and again. What is measured here decides nothing but a wish and a wait:
-//! a liar gains the lead for what its term has left, or delays rounds by [`MAX_ROUND_TRIP`].
+//! **The next leader.** A leader's *quorum latency* is the time from sending a proposal until a
+//! quorum has executed and prevoted for it. This node cannot measure that directly for another
+//! leader, but it sees each *prevote delay*: the time between the arrival of the proposal and the
+//! arrival of a validator's prevote. So:
+//!
+//! ```text
+//! leader -> voter, and execution = prevote delay + (leader -> here) - (voter -> here)
+//! ```
+//!
+//! The two one-way latencies are taken as half of the round trips. A quorum latency can only be
+//! measured while its validator leads. All validators lead in turn, so each is measured regularly.
+//!
+//! Safety does not depend on these measurements. A Byzantine validator that distorts them can gain
+//! the lead for the rest of a term, or delay rounds by [`MAX_ROUND_TRIP`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -18,48 +28,49 @@ use axolotl_common::{Height, PublicKey, Round, ValidatorSet, VoteKind};
 
 use crate::{input::Now, message::Vote};
 
-/// Longest round trip that extends a timeout: light in a fibre takes half as long around the globe.
+/// Longest round trip by which a timeout is extended. It is about twice the time that light in a
+/// fibre takes around the globe.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
-/// Proposals whose prevotes are still measured. The votes of a far validator arrive some heights later: these are 300 ms
-/// at fifty blocks a second.
+/// Number of recent proposals whose prevotes are still timed. A distant validator's votes arrive
+/// several heights late. At fifty blocks per second, this number covers 300 ms.
 const MAX_PROPOSALS: usize = 16;
-/// An estimate moves by one part of so many with each vote, up or down. So it follows the median, and packets that were
-/// lost and sent again do not count for more than others.
-const STEPS: u32 = 16;
-/// Smallest such step.
-const LEAST_STEP: Duration = Duration::from_micros(50);
-/// A successor must reach a quorum sooner by this: more than nodes of one site differ under load, and less than
-/// neighbouring sites do.
-const LEAST_GAIN: Duration = Duration::from_millis(10);
-/// … and by one part of so many of this node's own reach.
-const GAIN_PARTS: u32 = 4;
+/// Each prevote moves an estimate up or down by at most the estimate divided by this.
+const STEP_DIVISOR: u32 = 16;
+/// Lower bound of that step size, without which an estimate near zero could not grow.
+const MIN_STEP: Duration = Duration::from_micros(50);
+/// A successor's quorum latency must be lower than this node's by at least this much. That is more
+/// than nodes of one data centre differ under load, and less than neighbouring data centres do.
+const MIN_GAIN: Duration = Duration::from_millis(10);
+/// The gain must also be at least this node's own quorum latency divided by this.
+const MIN_GAIN_DIVISOR: u32 = 4;
 
-/// A proposal whose prevotes arrive.
+/// A recent proposal whose prevotes are being timed.
 #[derive(Debug)]
 struct Proposed {
     place: (Height, Round),
     leader: PublicKey,
-    /// When the proposal arrived here, or left this node.
+    /// When the proposal arrived, or when this node sent it.
     at: Now,
+    /// The validators whose prevote has been timed already.
     voted: BTreeSet<PublicKey>,
 }
 
-/// See the [module](self). There is one entry for each pair of validators at most.
+/// The [measured latencies](self), with at most one entry for each pair of validators.
 #[derive(Debug)]
 pub(crate) struct Latencies {
     me: PublicKey,
     round_trips: BTreeMap<PublicKey, Duration>,
     proposed: VecDeque<Proposed>,
-    /// By leader and voter: time between proposal and prevote, as they arrive here.
+    /// The estimated prevote delays, by leader and then by voter.
     votes: BTreeMap<PublicKey, BTreeMap<PublicKey, Duration>>,
-    /// Who led last.
+    /// The proposer of the latest proposal.
     leader: Option<PublicKey>,
 }
 
 impl Latencies {
-    pub(crate) fn new(me: PublicKey) -> Self {
+    pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
-            me,
+            me: own_key,
             round_trips: BTreeMap::new(),
             proposed: VecDeque::new(),
             votes: BTreeMap::new(),
@@ -67,129 +78,185 @@ impl Latencies {
         }
     }
 
-    /// Starts a height under this set; forgets who has left it.
-    pub(crate) fn enter(&mut self, set: &ValidatorSet) {
-        self.votes.retain(|leader, votes| {
-            votes.retain(|voter, _| set.contains(voter));
-            set.contains(leader)
+    /// Forgets the measurements of all nodes that are not among these validators.
+    pub(crate) fn enter(&mut self, validators: &ValidatorSet) {
+        self.votes.retain(|leader, delays| {
+            delays.retain(|voter, _| validators.contains(voter));
+            validators.contains(leader)
         });
-        self.round_trips.retain(|peer, _| set.contains(peer));
+        self.round_trips.retain(|peer, _| validators.contains(peer));
     }
 
-    /// Replaces the round trips to validators.
-    pub(crate) fn note_round_trips(&mut self, found: &[(PublicKey, Duration)], set: &ValidatorSet) {
-        let found = found.iter().filter(|(peer, _)| set.contains(peer));
-        self.round_trips = found.copied().collect();
+    /// Replaces all round trips. Ignores peers that are not validators.
+    pub(crate) fn note_round_trips(
+        &mut self,
+        round_trips: &[(PublicKey, Duration)],
+        validators: &ValidatorSet,
+    ) {
+        self.round_trips = round_trips
+            .iter()
+            .filter(|(peer, _)| validators.contains(peer))
+            .copied()
+            .collect();
     }
 
-    /// Records that a proposal arrived, or leaves this node. Copies of it change nothing.
-    pub(crate) fn note_proposal(&mut self, now: Now, place: (Height, Round), leader: PublicKey) {
-        if self.proposed.iter().any(|known| known.place == place) {
+    /// Starts to time the prevotes for a proposal that has arrived, or that this node is sending.
+    /// Ignores further proposals of the same height and round.
+    pub(crate) fn note_proposal(
+        &mut self,
+        now: Now,
+        height_and_round: (Height, Round),
+        leader: PublicKey,
+    ) {
+        let is_already_timed = self
+            .proposed
+            .iter()
+            .any(|proposal| proposal.place == height_and_round);
+        if is_already_timed {
             return;
         }
+
         if self.proposed.len() == MAX_PROPOSALS {
             self.proposed.pop_front();
         }
         self.leader = Some(leader);
         self.proposed.push_back(Proposed {
-            place,
+            place: height_and_round,
             leader,
             at: now,
             voted: BTreeSet::new(),
         });
     }
 
-    /// Records an authenticated vote. Only the first prevote for a block shows when the proposal reached the voter.
+    /// Updates the voter's prevote delay with an authenticated vote.
     pub(crate) fn note_vote(&mut self, now: Now, vote: &Vote) {
+        // Only a prevote for a block shows when the voter had received and executed the proposal.
         if vote.kind != VoteKind::Prevote || vote.block.is_none() {
             return;
         }
-        let place = (vote.height, vote.round);
-        let mut known = self.proposed.iter_mut();
-        let Some(proposed) = known.find(|known| known.place == place) else {
+        let Some(proposal) = self
+            .proposed
+            .iter_mut()
+            .find(|proposal| proposal.place == (vote.height, vote.round))
+        else {
             return;
         };
-        if !proposed.voted.insert(vote.validator) {
+        let is_first_copy = proposal.voted.insert(vote.validator);
+        if !is_first_copy {
             return;
         }
-        let took = now.saturating_sub(proposed.at);
-        let votes = self.votes.entry(proposed.leader).or_default();
-        let estimate = votes.entry(vote.validator).or_insert(took);
-        let step = (*estimate / STEPS).max(LEAST_STEP);
-        *estimate = if took > *estimate {
-            took.min(*estimate + step)
+
+        let delay = now.saturating_sub(proposal.at);
+        let delays = self.votes.entry(proposal.leader).or_default();
+        let estimate = delays.entry(vote.validator).or_insert(delay);
+
+        // Move the estimate towards the sample by a limited step. It then follows the median, and a
+        // packet that was lost and retransmitted weighs no more than any other.
+        let max_step = (*estimate / STEP_DIVISOR).max(MIN_STEP);
+        *estimate = if delay > *estimate {
+            delay.min(*estimate + max_step)
         } else {
-            took.max(estimate.saturating_sub(step))
+            delay.max(estimate.saturating_sub(max_step))
         };
     }
 
-    /// Returns the time by which the way to and from a validator extends a timeout.
+    /// Returns the round trip to a validator, capped at [`MAX_ROUND_TRIP`]; zero if it is unknown.
     pub(crate) fn round_trip(&self, validator: &PublicKey) -> Duration {
-        let found = self.round_trips.get(validator).copied();
-        found.unwrap_or_default().min(MAX_ROUND_TRIP)
+        let measured = self.round_trips.get(validator).copied();
+        measured.unwrap_or_default().min(MAX_ROUND_TRIP)
     }
 
-    /// Returns the round trip to the last validator of the nearest quorum. As many as may be byzantine cannot raise it.
-    pub(crate) fn quorum_round_trip(&self, set: &ValidatorSet) -> Duration {
-        let mut all: Vec<Duration> = set
+    /// Returns the round trip to the farthest validator of the nearest quorum. Byzantine validators
+    /// cannot raise it beyond an honest one's, because the honest ones form a quorum by themselves.
+    pub(crate) fn quorum_round_trip(&self, validators: &ValidatorSet) -> Duration {
+        let mut round_trips: Vec<Duration> = validators
             .members()
             .iter()
-            .map(|m| self.round_trip(&m.public_key))
+            .map(|member| self.round_trip(&member.public_key))
             .collect();
-        all.sort_unstable();
-        let last = set.quorum().checked_sub(1);
-        last.and_then(|last| all.get(last).copied())
-            .unwrap_or_default()
-    }
+        round_trips.sort_unstable();
 
-    /// Returns the time within which a quorum, its leader included, has executed a proposal of this leader.
-    fn reach(&self, leader: &PublicKey, set: &ValidatorSet) -> Option<Duration> {
-        let votes = self.votes.get(leader)?;
-        let way = |key: &PublicKey| match *key == self.me {
-            true => Some(Duration::ZERO),
-            false => self.round_trips.get(key).map(|there| *there / 2),
+        let Some(last_of_quorum) = validators.quorum().checked_sub(1) else {
+            return Duration::ZERO;
         };
-        let until_here = way(leader)?;
-        let voters = votes.iter().filter(|(voter, _)| *voter != leader);
-        let times = voters.filter_map(|(voter, took)| {
-            let since_it_left = *took + until_here;
-            Some(since_it_left.saturating_sub(way(voter)?))
-        });
-        let mut times: Vec<Duration> = times.collect();
-        times.sort_unstable();
-        times.get(set.quorum().checked_sub(2)?).copied()
+        round_trips.get(last_of_quorum).copied().unwrap_or_default()
     }
 
-    /// Returns the validator that leads best of those that are `present`, apart from this node. One that has not led yet
-    /// comes last.
+    /// Returns the latency between a validator and this node in one direction, if it is known.
+    fn one_way_latency(&self, validator: &PublicKey) -> Option<Duration> {
+        if *validator == self.me {
+            return Some(Duration::ZERO);
+        }
+        let round_trip = self.round_trips.get(validator)?;
+        Some(*round_trip / 2)
+    }
+
+    /// Returns the time from a leader's proposal until a quorum, including the leader, has executed
+    /// the block. Returns `None` if too little has been measured.
+    fn reach(&self, leader: &PublicKey, validators: &ValidatorSet) -> Option<Duration> {
+        let prevote_delays = self.votes.get(leader)?;
+        let leader_to_here = self.one_way_latency(leader)?;
+
+        // Convert each delay, which was measured here, into the time from the leader's sending of
+        // the proposal to the voter's sending of its prevote.
+        let mut times_to_prevote = Vec::new();
+        for (voter, delay) in prevote_delays {
+            if voter == leader {
+                continue;
+            }
+            let until_prevote_arrived = *delay + leader_to_here;
+            if let Some(voter_to_here) = self.one_way_latency(voter) {
+                times_to_prevote.push(until_prevote_arrived.saturating_sub(voter_to_here));
+            }
+        }
+        times_to_prevote.sort_unstable();
+
+        // The leader is part of the quorum, so `quorum - 1` other voters complete it.
+        let last_needed_voter = validators.quorum().checked_sub(2)?;
+        times_to_prevote.get(last_needed_voter).copied()
+    }
+
+    /// Returns the eligible validator with the lowest quorum latency, other than this node.
+    /// Validators that have not led yet, and so have no measurement, rank last.
     pub(crate) fn best_other(
         &self,
-        set: &ValidatorSet,
-        present: impl Fn(&PublicKey) -> bool,
+        validators: &ValidatorSet,
+        is_eligible: impl Fn(&PublicKey) -> bool,
     ) -> Option<PublicKey> {
-        let keys = set.members().iter().map(|member| member.public_key);
-        let others = keys.filter(|key| *key != self.me && present(key));
-        others.min_by_key(|key| (self.reach(key, set).unwrap_or(Duration::MAX), *key))
+        validators
+            .members()
+            .iter()
+            .map(|member| member.public_key)
+            .filter(|key| *key != self.me && is_eligible(key))
+            .min_by_key(|key| {
+                let quorum_latency = self.reach(key, validators).unwrap_or(Duration::MAX);
+                (quorum_latency, *key)
+            })
     }
 
-    /// Returns the validator that would lead much better than this node, of those that are `present`.
+    /// Returns the eligible validator with the lowest quorum latency, if that is so much lower than
+    /// this node's that the lead should pass to that validator.
     pub(crate) fn successor(
         &self,
-        set: &ValidatorSet,
-        present: impl Fn(&PublicKey) -> bool,
+        validators: &ValidatorSet,
+        is_eligible: impl Fn(&PublicKey) -> bool,
     ) -> Option<PublicKey> {
-        let own = self.reach(&self.me, set)?;
-        let best = self.best_other(set, present)?;
-        let gain = own.checked_sub(self.reach(&best, set)?)?;
-        (gain >= LEAST_GAIN.max(own / GAIN_PARTS)).then_some(best)
+        let own_latency = self.reach(&self.me, validators)?;
+        let candidate = self.best_other(validators, is_eligible)?;
+        let candidate_latency = self.reach(&candidate, validators)?;
+
+        let gain = own_latency.checked_sub(candidate_latency)?;
+        let required_gain = MIN_GAIN.max(own_latency / MIN_GAIN_DIVISOR);
+        (gain >= required_gain).then_some(candidate)
     }
 
-    /// Returns the round trip to a validator, and the time between the proposals of the last leader and the validator's
-    /// prevotes, as they arrive here.
+    /// Returns the uncapped round trip to a validator, and its prevote delay under the last leader.
     pub(crate) fn of(&self, validator: &PublicKey) -> (Option<Duration>, Option<Duration>) {
-        let votes = self.leader.and_then(|leader| self.votes.get(&leader));
-        let vote = votes.and_then(|votes| votes.get(validator));
-        (self.round_trips.get(validator).copied(), vote.copied())
+        let round_trip = self.round_trips.get(validator).copied();
+        let prevote_delay = self
+            .leader
+            .and_then(|leader| self.votes.get(&leader)?.get(validator).copied());
+        (round_trip, prevote_delay)
     }
 }
 

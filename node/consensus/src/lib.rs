@@ -1,60 +1,76 @@
 //! Tendermint (arXiv 1807.04938) for Axolotl, without I/O.
 //!
-//! The [`Validator`] is a pure state machine: `(now, Input)` in, a list of [`Effect`]s out. It has no clock, no
-//! randomness, no threads, no disk and no network; its caller performs the effects, and a seeded simulator runs this
-//! very code in `tests/simulation.rs`. Its parts are the [`Driver`], which decides blocks and is described here, and
-//! the [`agent`], which follows the registry: it seals, stages and activates when a quorum is lost, and keeps the
-//! planned record that waits for a block.
+//! The [`Validator`] is a pure state machine: it takes the time and an [`Input`], and returns a
+//! list of [`Effect`]s. It has no clock, randomness, threads, disk or network. Its caller, the
+//! *shell*, performs the effects. That lets a seeded simulator run the production code, in
+//! `tests/simulation.rs`.
+//!
+//! A validator has two parts. The [`Driver`] decides blocks, and is described on this page. The
+//! [`agent`] follows the registry: it takes part in the recovery of a lost quorum, and keeps the
+//! planned epoch records that wait for a block.
 //!
 //! ```text
-//!   gossip ──decode──> Message ─┐                        ┌─> Append*, Flush      consensus log
-//!   timers ──────────> Timer ───┤                        ├─> BuildBlock/CheckBlock    ledger
-//!   ledger ──> Built, Checked ──┼─> Driver ─> [Effect] ──┼─> SetTimer/CancelTimer     timers
-//!   mempool ─────────> Work ────┤     │                  ├─> Broadcast                gossip
-//!   chain, sync ─────> Begin ───┘     │                  ├─> Commit               block log
-//!                                  core (context)        └─> Behind, Misbehaviour, Fatal …
+//!   gossip: messages ─────┐                        ┌─> append, flush            consensus log
+//!   timers: expiry ───────┤                        ├─> build or check a block   ledger
+//!   ledger: results ──────┼─> Driver ─> [Effect] ──┼─> set or cancel a timer    timers
+//!   txpool: work ─────────┤     │                  ├─> broadcast                gossip
+//!   chain: next height ───┘     │                  ├─> commit                   block log
+//!                          core (context)          └─> start a sync, report misbehaviour, exit …
 //! ```
 //!
 //! # Protocol
-//! A height is decided in rounds of proposal, prevote and precommit. The core
-//! (`arc-malachitebft-core-consensus`) is wrapped by `context` and decides block *hashes*; the block's
-//! bytes travel with the signed proposal in one message. One core lives for one height under one
-//! epoch. This crate adds: who proposes ([`proposer_order`]), how far apart the
-//! validators are (`latencies`), when a height starts and when an idle one rests
-//! (`liveness`), how far apart the blocks of a busy proposer are (`pace`), which messages are admitted (`epoch`,
-//! `future`), what is logged and replayed ([`LogRecord`]), and who may sign at all (`amnesia`, `signatures`).
+//! A height is decided in rounds of proposal, prevote and precommit. These rounds are run by the
+//! *core*: the library `arc-malachitebft-core-consensus`, wrapped by the module `context`. Each
+//! instance of the core lives for one height of one epoch. The core decides block *hashes*; a
+//! block's bytes travel in one message with its signed proposal. This crate adds:
 //!
-//! A height starts with [`Input::Begin`] and rests until there is a reason for the first round: an authenticated
-//! message about the height, work, the empty-block interval, or a missed heartbeat (`heartbeats`). The core is always
-//! started first and receives input afterwards, since it drops some kinds of messages before its start.
+//! - who proposes ([`proposer_order`]), and the latencies between validators (`latencies`);
+//! - the durations of timers, and when to sync (`liveness`);
+//! - how long a busy proposer waits between blocks (`pace`);
+//! - which messages are admitted and buffered ([`Admission`], `future`);
+//! - what is logged and replayed ([`LogRecord`]);
+//! - whether this node may sign at all (`amnesia`, `signatures`).
+//!
+//! A height starts with [`Input::Begin`]. It then stays idle until there is a reason for round 0:
+//! an authenticated message about the height, something to put into a block, the end of the
+//! empty-block interval, or a missed heartbeat (`heartbeats`). The driver always starts the core
+//! before it passes on any input, because the core drops some kinds of messages before its start.
 //!
 //! # Invariants
-//! 1. Nothing is sent before it is durable: within the effects of a turn all records come first, then one flush, then
-//!    broadcasts and commits.
+//! 1. Nothing is sent before it is durable. Among the effects of one turn, all log records come
+//!    first, then one flush, then broadcasts and commits.
 //! 2. The bytes of a block are in the log before the verdict on it, and so before its precommit.
-//! 3. The log of a height, replayed, gives the votes that were sent. A replay that would sign a different statement
-//!    is [`Effect::Fatal`], and so is any error of the core.
-//! 4. A key signs one statement for each place of the protocol, whatever the core asks for.
-//! 5. Before its first signature a validator has asked others for votes of its own ([`Effect::AskHighestVotes`]).
-//! 6. Messages count in their own epoch only; those of lower epochs are refused, those of newer
-//!    ones are a reason to sync and never a fault.
+//! 3. Replaying the log of a height reproduces the votes that were sent. A replay that would sign a
+//!    different vote or proposal is [`Effect::Fatal`], and so is any error of the core.
+//! 4. A key signs at most one vote or proposal for each epoch, height, round and step, whatever the
+//!    core asks for.
+//! 5. Before its first signature, a validator has asked other validators which of its votes they
+//!    hold ([`Effect::AskHighestVotes`]).
+//! 6. Messages count only in their own epoch. Those of earlier epochs are refused. Those of newer
+//!    epochs are a reason to sync, and never count as a fault of the sender.
 //! 7. Every buffer is bounded by a constant, and each validator has its own share of it.
-//! 8. Once an epoch is sealed ([`Driver::seal`]) nothing reaches the core of it or of an earlier one: no message,
-//!    timer, replay or work. Only certificates move the node on, to the next height.
-//! 9. A validator votes for a change of the validators only if what it sees justifies the change ([`seats`]).
-//! 10. The quorum is that of [`axolotl_common::QuorumRule`], here and everywhere.
-//! 11. Nothing is signed below a certified block that the node lacks, or in an epoch that has provably ended ([`Witnesses`]).
+//! 8. Once an epoch is sealed ([`Driver::seal`]), no message, timer, replay or work reaches a core
+//!    of that epoch or of an earlier one. Only certificates move the node on to the next height.
+//! 9. A validator votes for a change of the validator set only if its own observations justify the
+//!    change ([`seats`]).
+//! 10. The size of a quorum comes from [`axolotl_common::QuorumRule`], here and everywhere.
+//! 11. Nothing is signed below a certified block that the node lacks, or in an epoch that has
+//!     provably ended ([`Witnesses`]).
 //!
 //! # Crash and replay
-//! [`Startup`] says which blocks the chain must regain first, and what the log has lost. Then [`Driver::replay`] takes
-//! the height to decide and the records of the log, drops those of other heights and epochs, and restores locks, votes
-//! and blocks. Votes are sent again, with other [`Message::copy`] numbers. Nothing of a sealed epoch is replayed: its
-//! lock is read directly from the log.
+//! After a restart, [`Startup`] determines which lost blocks the node must regain first, and what
+//! its consensus log has lost. [`Driver::replay`] then takes the height to decide and the records
+//! of the log. It drops the records of other heights and epochs, and restores locks, votes and
+//! blocks from the rest. Votes are sent again, with new [`Message::copy`] numbers. Nothing of a
+//! sealed epoch is replayed: the lock of such an epoch is read directly from the log.
 //!
 //! # Deviations
-//! Sync does not pass through the core: the runner verifies certificates, stores blocks, and sends `Begin`. A node
-//! that still receives votes for a height long after it decided it answers with the certificate
-//! ([`message::Payload::Decided`]), so that an idle chain leaves no node behind.
+//! Sync does not pass through the core. The shell verifies the certificates, stores the blocks, and
+//! sends [`Input::Begin`].
+//!
+//! A node that still receives votes for a height long after deciding it answers with the commit
+//! certificate ([`message::Payload::Decided`]). Otherwise a node could stay behind on an idle
+//! chain, where no message of a later height shows that it must sync.
 
 pub mod agent;
 mod amnesia;

@@ -1,9 +1,11 @@
-//! Timeouts that keep a height moving, and conditions under which an idle one rests.
+//! The durations of all timers, and the decision to sync when other nodes are ahead.
 //!
-//! Timeouts grow by a fixed step with the round and never beyond a cap: chains that double them were found hours from
-//! their next round. [`Ahead`] decides when messages of later heights trigger a sync: at once when others are two
-//! heights ahead, after a grace period when they are one ahead, because the rest of this height's votes is probably
-//! on its way.
+//! The timeouts of Tendermint's steps grow by a fixed amount with each round, up to a cap. With
+//! doubling timeouts, a chain that was halted for a while can be hours away from its next round.
+//!
+//! [`Ahead`] decides when messages of later heights trigger a sync. If other nodes are two or more
+//! heights ahead, it does so at once. If they are one ahead, it first waits for a grace period,
+//! because the remaining votes of the current height are probably about to arrive.
 
 use std::time::Duration;
 
@@ -11,93 +13,109 @@ use axolotl_common::{Height, Round, genesis::Timing};
 
 use crate::input::TimerKind;
 
-/// Grace period before messages of only the next height trigger a sync.
+/// Grace period before a sync, if other nodes are only one height ahead.
 const AHEAD_TIMEOUT: Duration = Duration::from_millis(200);
-/// Interval at which the amnesia check asks again.
+/// Interval at which the amnesia check repeats its question.
 pub(crate) const AMNESIA_INTERVAL: Duration = Duration::from_secs(1);
-/// Parts of the propose timeout of which one is the longest time for which a proposer lets transactions gather: 60 ms
-/// of 600. The others' timeout runs meanwhile.
-const GATHER_PARTS: u32 = 10;
-/// The same for the grace period of a leader whose connection has closed: 75 ms, so that one that only gathers is heard.
-const SUSPECT_PARTS: u32 = 8;
-const _: () = assert!(SUSPECT_PARTS < GATHER_PARTS);
+/// A proposer lets transactions gather for at most the propose timeout divided by this: 60 of
+/// 600 ms by default. The other validators' propose timeouts are already running meanwhile.
+const GATHER_DIVISOR: u32 = 10;
+/// A leader whose connection has closed gets a grace period of the propose timeout divided by this:
+/// 75 ms by default. It must exceed the gathering time, or a live leader could lose its round.
+const SUSPECT_DIVISOR: u32 = 8;
+const _: () = assert!(SUSPECT_DIVISOR < GATHER_DIVISOR);
 
-/// Returns the duration of a timer of the protocol in a round.
+/// Returns the duration of a timer in a round, before any extension for latency or slow execution.
 pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duration {
-    let grown = |base: u64| {
-        let ms = base.saturating_add(timing.round_delta_ms.saturating_mul(u64::from(round.0)));
-        Duration::from_millis(ms.min(timing.max_timeout_ms))
+    let step_timeout = |first_round_ms: u64| {
+        let growth_ms = timing.round_delta_ms.saturating_mul(u64::from(round.0));
+        let uncapped_ms = first_round_ms.saturating_add(growth_ms);
+        Duration::from_millis(uncapped_ms.min(timing.max_timeout_ms))
     };
+
     match kind {
-        TimerKind::Propose => grown(timing.propose_ms),
-        TimerKind::Prevote => grown(timing.prevote_ms),
-        TimerKind::Precommit => grown(timing.precommit_ms),
+        TimerKind::Propose => step_timeout(timing.propose_ms),
+        TimerKind::Prevote => step_timeout(timing.prevote_ms),
+        TimerKind::Precommit => step_timeout(timing.precommit_ms),
         TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_ms),
         TimerKind::NextBlock => Duration::from_millis(timing.pause_ms()),
         TimerKind::EmptyBlock => {
+            // This timer starts after the pause between heights, which is part of the interval.
             Duration::from_millis(timing.empty_block_interval_ms - timing.pause_ms())
         }
-        TimerKind::Gather => Duration::from_millis(timing.propose_ms) / GATHER_PARTS,
-        TimerKind::Suspect => Duration::from_millis(timing.propose_ms) / SUSPECT_PARTS,
+        TimerKind::Gather => Duration::from_millis(timing.propose_ms) / GATHER_DIVISOR,
+        TimerKind::Suspect => Duration::from_millis(timing.propose_ms) / SUSPECT_DIVISOR,
         TimerKind::Behind => AHEAD_TIMEOUT,
         TimerKind::Amnesia => AMNESIA_INTERVAL,
     }
 }
 
-/// Reaction to a message of a later height.
+/// What the driver must do about other nodes that may be ahead. The timer is [`TimerKind::Behind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AheadAction {
-    /// Nothing: a timer is running.
+    /// Do nothing: either no node is ahead, or the timer is already running.
     Wait,
-    /// Set the timer to this duration.
+    /// Set the timer to this grace period.
     Grace(Duration),
-    /// Ask for a sync up to this height, then set the timer to the pause.
+    /// Request a sync up to this height, and set the timer to this delay before the next request.
     Sync(Height, Duration),
 }
 
-/// The highest height at which others were seen.
+/// Turns messages of later heights into rate-limited requests for a sync.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
+    /// The highest height at which other nodes were seen since the last request for a sync.
     seen: Option<Height>,
+    /// Whether the timer runs, either for a grace period or for the delay between two requests.
     waiting: bool,
 }
 
 impl Ahead {
-    /// Handles a message that shows others at `seen` while this node is at `height`.
-    pub(crate) fn note(&mut self, seen: Height, height: Height, pause: Duration) -> AheadAction {
-        if seen <= height {
+    /// Handles a message that shows other nodes at `peer_height`.
+    pub(crate) fn note(
+        &mut self,
+        peer_height: Height,
+        own_height: Height,
+        retry_interval: Duration,
+    ) -> AheadAction {
+        if peer_height <= own_height {
             return AheadAction::Wait;
         }
-        self.seen = self.seen.max(Some(seen));
+
+        self.seen = self.seen.max(Some(peer_height));
         if self.waiting {
             return AheadAction::Wait;
         }
+
         self.waiting = true;
-        if seen.0 - height.0 > 1 {
+        let heights_behind = peer_height.0 - own_height.0;
+        if heights_behind > 1 {
             self.seen = None;
-            AheadAction::Sync(seen, pause)
+            AheadAction::Sync(peer_height, retry_interval)
         } else {
             AheadAction::Grace(AHEAD_TIMEOUT)
         }
     }
 
-    /// Handles the end of the timer.
-    pub(crate) fn elapsed(&mut self, height: Height, pause: Duration) -> AheadAction {
+    /// Handles the expiry of the timer: requests a sync if other nodes are still known to be ahead.
+    pub(crate) fn elapsed(&mut self, own_height: Height, retry_interval: Duration) -> AheadAction {
         self.waiting = false;
+
         match self.seen.take() {
-            Some(seen) if seen > height => {
+            Some(peer_height) if peer_height > own_height => {
                 self.waiting = true;
-                AheadAction::Sync(seen, pause)
+                AheadAction::Sync(peer_height, retry_interval)
             }
             _ => AheadAction::Wait,
         }
     }
 
-    /// Handles the step to `height`, for which all timers were cancelled.
-    pub(crate) fn begin(&mut self, height: Height, pause: Duration) -> AheadAction {
+    /// Handles the start of a new height, at which the driver has cancelled all timers.
+    pub(crate) fn begin(&mut self, own_height: Height, retry_interval: Duration) -> AheadAction {
         self.waiting = false;
+
         match self.seen.take() {
-            Some(seen) => self.note(seen, height, pause),
+            Some(peer_height) => self.note(peer_height, own_height, retry_interval),
             None => AheadAction::Wait,
         }
     }
@@ -108,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_grow_and_are_capped() {
+    fn step_timeouts_grow_with_the_round_up_to_a_cap() {
         let timing = Timing::default();
         let table = [
             (TimerKind::Propose, 0, 600),
@@ -134,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_is_asked_for_once_and_not_too_soon() {
+    fn sync_requests_are_rate_limited_and_delayed_when_only_one_height_behind() {
         let pause = Duration::from_millis(700);
         let mut ahead = Ahead::default();
         let h = Height;

@@ -1,9 +1,12 @@
-//! Records of the consensus log.
+//! Records of the consensus log, the write-ahead log of a validator.
 //!
-//! The log contains, in the order of processing, everything that changed what this node may sign: votes and proposals
-//! (its own and others'), verdicts on blocks, timeouts, proofs of locks, and the bytes of each valid block. A vote is
-//! sent only after its record is on disk, so the log of a height, fed to a new core, reproduces the votes that were
-//! sent. Each record carries (epoch, height); a replay drops the records of all others.
+//! The log contains everything that changed what this node may sign, in the order in which it was
+//! processed: its own and other validators' votes and proposals, verdicts on blocks, timeouts,
+//! proofs-of-lock, and the bytes of each valid block.
+//!
+//! A vote is sent only after its record is on disk. Feeding the log of a height to a new core
+//! therefore reproduces the votes that were sent. Each record carries its epoch and height, so that
+//! a replay can drop the records of all others.
 
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round};
 use borsh::{
@@ -38,18 +41,18 @@ pub enum LogEntry {
     Vote(SignedVote),
     /// A proposal was received or signed.
     Proposal(SignedProposal),
-    /// A block was judged.
+    /// A proposed block was found valid or invalid.
     Verdict(BlockVerdict),
-    /// A timer elapsed.
+    /// The timeout of a step expired.
     Timeout {
-        /// The timer.
+        /// The step that timed out.
         kind: StepTimer,
         /// Round for which the timer was set.
         round: Round,
     },
-    /// The proof of a lock arrived in one message.
+    /// A proof-of-lock, which is a quorum of prevotes for one block, arrived as a single message.
     Polka(PolkaCertificate),
-    /// The bytes of a valid block; recorded before the verdict on the block.
+    /// The bytes of a valid block. They are logged before the verdict on that block.
     Block {
         /// Hash of the block.
         block: Hash,
@@ -57,12 +60,12 @@ pub enum LogEntry {
         #[borsh(serialize_with = "write_bytes", deserialize_with = "read_bytes")]
         bytes: Bytes,
     },
-    /// This node sealed the record's epoch and all before it. Unlike all others it is never dropped from
-    /// the log, and a replay takes it whatever its height.
+    /// This node sealed the record's epoch and all earlier ones. Unlike other records, a seal is
+    /// never dropped from the log, and a replay applies it whatever its height.
     Seal,
 }
 
-/// Timers of the protocol.
+/// The timeouts of Tendermint's three steps. Other timers are not logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[borsh(use_discriminant = true)]
 #[repr(u8)]
@@ -85,14 +88,14 @@ impl From<StepTimer> for TimerKind {
     }
 }
 
-/// The application's judgement of a proposed block.
+/// The result of executing a block, as the core receives it for one proposal of that block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockVerdict {
     /// Round of the proposal.
     pub round: Round,
-    /// Valid round of the proposal.
+    /// The proposal's `validRound`: the earlier round in which a quorum prevoted for the block.
     pub valid_round: Option<Round>,
-    /// Proposer of that round.
+    /// The validator that signed the proposal.
     pub proposer: PublicKey,
     /// Hash of the block.
     pub block: Hash,
@@ -109,7 +112,7 @@ fn read_bytes<R: Read>(reader: &mut R) -> Result<Bytes, borsh::io::Error> {
 }
 
 impl LogRecord {
-    /// Returns the encoding on disk; length and checksum are added by the log.
+    /// Returns the encoding on disk. The log itself adds the length and the checksum.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![LOG_VERSION];
         self.serialize(&mut bytes)
@@ -120,7 +123,7 @@ impl LogRecord {
     /// Reads the encoding on disk.
     ///
     /// # Errors
-    /// When the bytes are not exactly one record.
+    /// Fails if the bytes are not exactly one record.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let body = strip_version(bytes, LOG_VERSION)?;
         borsh::from_slice(body).map_err(DecodeError::malformed)

@@ -1,9 +1,11 @@
 //! Messages between validators, and their wire format.
 //!
-//! A message is a version byte, then borsh. Chain and epoch are part of the signed bytes ([`Vote::sign_bytes`] and
-//! [`Proposal::sign_bytes`]); the chain itself is not transmitted, since the gossip topic names it. Every copy that a
-//! node sends has another [`Message::copy`] number, because gossipsub drops bytes that it has seen before: without
-//! this number a vote that is sent again would vanish silently.
+//! An encoded message is a version byte followed by borsh. The chain and the epoch are part of the
+//! signed bytes ([`Vote::sign_bytes`] and [`Proposal::sign_bytes`]). The chain itself is not
+//! transmitted, because the gossip topic already names it.
+//!
+//! Every message that a node sends has a new [`Message::copy`] number. Gossipsub drops bytes that
+//! it has seen before, so without this number a repeated vote would never reach its receivers.
 
 use std::fmt;
 
@@ -23,18 +25,20 @@ use bytes::Bytes;
 
 /// First byte of every message.
 pub const WIRE_VERSION: u8 = 1;
-/// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage. The last two
-/// are used for heartbeats and for the engine's previews.
-const NEWER_VERSIONS: u8 = 14;
+/// Number of first bytes above [`WIRE_VERSION`] that are reserved for newer releases. Any other
+/// first byte is invalid. The highest two are in use, for heartbeats and for the engine's previews.
+const RESERVED_VERSIONS: u8 = 14;
 
-/// Meaning of a [`RoundCertificate`].
+/// What a [`RoundCertificate`] proves, and what its receiver does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[borsh(use_discriminant = true)]
 #[repr(u8)]
 pub enum RoundCertificateKind {
-    /// More validators than may be byzantine are in the certificate's round: enter it.
+    /// More validators than can be Byzantine have voted in the certificate's round, so the receiver
+    /// skips to that round.
     Skip = 0,
-    /// A quorum precommitted in the certificate's round, for any value: enter the next round in time.
+    /// A quorum has precommitted in the certificate's round, for any values, so the receiver enters
+    /// the next round after its precommit timeout.
     Precommit = 1,
 }
 
@@ -43,7 +47,7 @@ pub enum RoundCertificateKind {
 pub struct RoundSignature {
     /// Prevote or precommit.
     pub kind: VoteKind,
-    /// Block voted for.
+    /// The block that was voted for; `None` for nil.
     pub block: Option<Hash>,
     /// The voter.
     pub validator: PublicKey,
@@ -51,7 +55,7 @@ pub struct RoundSignature {
     pub signature: Signature,
 }
 
-/// Votes that let a node enter a round.
+/// Votes that allow a node in an earlier round to catch up with the voters.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct RoundCertificate {
     /// Epoch of the voters.
@@ -97,11 +101,11 @@ pub enum Payload {
         #[borsh(serialize_with = "write_bytes", deserialize_with = "read_bytes")]
         block: Bytes,
     },
-    /// The proof of a lock.
+    /// A proof-of-lock, also called a polka: a quorum of prevotes for one block.
     Polka(PolkaCertificate),
-    /// The reason for entering a round.
+    /// The votes that made the sender enter its round.
     Round(RoundCertificate),
-    /// A decided block: the answer to a node that still votes on its height.
+    /// The commit certificate of a block, sent in answer to a node that still votes at that height.
     Decided(CommitCertificate),
 }
 
@@ -116,9 +120,9 @@ fn read_bytes<R: Read>(reader: &mut R) -> Result<Bytes, borsh::io::Error> {
 /// Kind of a message, for logs and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MessageKind {
-    /// [`Payload::Vote`] of the first vote.
+    /// A [`Payload::Vote`] with a prevote.
     Prevote,
-    /// [`Payload::Vote`] of the second vote.
+    /// A [`Payload::Vote`] with a precommit.
     Precommit,
     /// [`Payload::Proposal`].
     Proposal,
@@ -150,27 +154,28 @@ impl fmt::Display for MessageKind {
     }
 }
 
-/// A message between validators. Opaque to nodes that forward it.
+/// A message between validators. Nodes that forward it do not need to interpret it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Message {
-    /// Differs between any two copies that one node sends, also across restarts of the node.
+    /// The copy number, which keeps gossip from dropping a repetition as a duplicate. It differs
+    /// between any two messages that one node sends, also across restarts, and is not signed.
     pub copy: u64,
-    /// Contents.
+    /// The vote, proposal or certificate.
     pub payload: Payload,
 }
 
-/// Why bytes are not a message.
+/// Why a message or a log record could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes are longer than any message may be.
     #[error("{length} bytes, at most {limit} are allowed")]
     TooLong {
-        /// Bytes given.
+        /// The actual length, in bytes.
         length: usize,
-        /// Bytes allowed.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The bytes are of another version, or empty.
+    /// The first byte is missing, or is not the supported version.
     #[error("not of version {expected}")]
     Version {
         /// The supported version.
@@ -179,10 +184,10 @@ pub enum DecodeError {
     /// The bytes are not the borsh encoding of a message.
     #[error("malformed: {detail}")]
     Malformed {
-        /// The decoder's explanation, for people.
+        /// The decoder's error message.
         detail: String,
     },
-    /// A field is outside its bound.
+    /// The named field is outside its bounds.
     #[error("{0} is out of bounds")]
     OutOfBounds(&'static str),
 }
@@ -204,10 +209,10 @@ impl Message {
         bytes
     }
 
-    /// Reads the wire format. Only format and bounds are checked.
+    /// Reads the wire format. Checks the format and the bounds of fields, but no signature.
     ///
     /// # Errors
-    /// When the bytes are not exactly one message within its bounds.
+    /// Fails if the bytes are not exactly one message within its bounds.
     pub fn decode(bytes: &[u8], max_block_bytes: usize) -> Result<Self, DecodeError> {
         let limit = max_block_bytes.saturating_add(MAX_MESSAGE_OVERHEAD);
         if bytes.len() > limit {
@@ -216,25 +221,32 @@ impl Message {
                 limit,
             });
         }
+
         let body = strip_version(bytes, WIRE_VERSION)?;
         let message: Self = borsh::from_slice(body).map_err(DecodeError::malformed)?;
         message.check_bounds(max_block_bytes)?;
         Ok(message)
     }
 
-    /// Whether bytes that do not decode begin as a message of a newer release does: its sender is at no fault.
+    /// Returns whether undecodable bytes start with a version that is reserved for newer releases.
+    /// The sender of such a message must not be penalised.
     pub fn is_of_newer_release(bytes: &[u8]) -> bool {
-        let newer = WIRE_VERSION + 1..=WIRE_VERSION + NEWER_VERSIONS;
-        bytes.first().is_some_and(|version| newer.contains(version))
+        let reserved = WIRE_VERSION + 1..=WIRE_VERSION + RESERVED_VERSIONS;
+        bytes
+            .first()
+            .is_some_and(|version| reserved.contains(version))
     }
 
+    /// Checks the size of the block, the valid round of a proposal, and the number of signatures.
     fn check_bounds(&self, max_block_bytes: usize) -> Result<(), DecodeError> {
-        let signatures = match &self.payload {
+        let signature_count = match &self.payload {
             Payload::Vote(_) => 1,
             Payload::Proposal { proposal, block } => {
                 if block.len() > max_block_bytes {
                     return Err(DecodeError::OutOfBounds("length of the block"));
                 }
+
+                // A proposal can only refer to prevotes of an earlier round.
                 let valid_round = proposal.proposal.valid_round;
                 if valid_round.is_some_and(|valid| valid >= proposal.proposal.round) {
                     return Err(DecodeError::OutOfBounds("valid round of the proposal"));
@@ -245,13 +257,14 @@ impl Message {
             Payload::Round(certificate) => certificate.signatures.len(),
             Payload::Decided(certificate) => certificate.signatures.len(),
         };
-        if signatures > MAX_MEMBERS {
+
+        if signature_count > MAX_MEMBERS {
             return Err(DecodeError::OutOfBounds("number of signatures"));
         }
         Ok(())
     }
 
-    /// Returns the epoch that the message claims.
+    /// Returns the epoch that the message names.
     pub fn epoch(&self) -> Epoch {
         match &self.payload {
             Payload::Vote(vote) => vote.vote.epoch,
@@ -298,7 +311,7 @@ impl Message {
         }
     }
 
-    /// Returns the signer; a certificate has many signers and no author.
+    /// Returns the signer of a vote or proposal. A certificate has many signers, and no author.
     pub fn author(&self) -> Option<&PublicKey> {
         match &self.payload {
             Payload::Vote(vote) => Some(&vote.vote.validator),
@@ -308,6 +321,7 @@ impl Message {
     }
 }
 
+/// Returns the bytes after the first one, if the first one is the expected version.
 pub(crate) fn strip_version(bytes: &[u8], expected: u8) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
         Some((version, body)) if *version == expected => Ok(body),

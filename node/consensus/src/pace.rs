@@ -1,16 +1,22 @@
-//! Distance between the blocks of one proposer.
+//! Pacing: how long a proposer waits for more transactions before it builds a block.
 //!
-//! Every block costs each validator the same messages, records and syncs, however few transactions it has. So a busy
-//! proposer lets transactions gather: the distance between the starts of two blocks grows with the rate at which
-//! transactions arrive, up to a share of the propose timeout. A chain that is idle, or has one client that waits for
-//! each of its receipts, makes a block at once. A chain whose heights take longer than the distance never waits.
+//! Every block costs each validator the same messages, log records and disk syncs, however few
+//! transactions it has. Two waits therefore trade a little latency for larger blocks.
 //!
-//! Only the proposer waits, and no other validator needs to know: its timeouts run meanwhile.
+//! **Gathering.** A busy proposer keeps a minimum interval between the starts of its blocks. The
+//! interval grows with the rate at which transactions arrive, up to a fraction of the propose
+//! timeout. There is no wait on a chain that is idle, that has one client which awaits each
+//! receipt, or whose heights take longer than the interval anyway. Only the proposer waits. The
+//! other validators need not know, because the wait fits into their propose timeout.
 //!
-//! A chain with a batch timeout also pauses between heights. The proposer ends both waits once a batch of transactions should
-//! have arrived, judging by its last blocks, and skips the pause at light load, or for clients that await their receipts,
-//! while its [credit](crate::credit) lasts.
-//! Where the fee is fixed, the batch that ends the pause grows with the backlog. See docs/decisions/0038-pacing-by-load.md.
+//! **The pause.** A chain with a batch timeout also pauses between heights. The proposer skips the
+//! pause at light load, or for clients that await their receipts, while its
+//! [credit](crate::credit) lasts.
+//!
+//! The proposer ends either wait early once a *batch* of [`BATCH_GAS`] should have arrived, judging
+//! by its last two blocks. The *backlog* is the transactions that already wait when a height
+//! starts. If the fee is fixed, the batch that ends the pause grows with the backlog. See
+//! docs/decisions/0038-pacing-by-load.md.
 
 use std::time::Duration;
 
@@ -21,36 +27,39 @@ use crate::{
     liveness::timeout,
 };
 
-/// Pause between two transactions at which the distance is the longest. Beyond four thousand a second each block has
-/// more than two hundred transactions, so that its own cost no longer counts.
+/// Time between two transactions at which the interval between blocks reaches its maximum. At these
+/// 4,000 transactions per second a block has more than 200, so its fixed cost is negligible.
 const BUSY_SPACING: Duration = Duration::from_micros(250);
-/// Gas of a batch, beside which the cost of its block no longer counts: 238 transfers. It is half the gas target of the
-/// default limit, so that a load that the chain sustains does not raise the base fee.
+/// Gas of a batch: 238 transfers, beside which the fixed cost of a block is negligible. This is
+/// half the gas target of the default gas limit, so a sustainable load does not raise the base fee.
 pub const BATCH_GAS: u32 = 5_000_000;
-/// Gas up to which a batch grows where the fee is fixed. Larger blocks add latency and memory, and save little more.
+/// Gas up to which a batch grows if the fee is fixed. Larger blocks would add latency and memory,
+/// and save little more.
 const MAX_BATCH_GAS: u32 = 3 * BATCH_GAS;
-/// Size of a grown batch, in backlogs. A backlog arrives while one height is decided, so batches grow only where heights take
-/// more than one part in this many of the time.
+/// Size of a grown batch, as a multiple of the backlog. A backlog arrives while one height is being
+/// decided, so batches grow only if deciding takes more than an eighth of the chain's time.
 const BACKLOGS_PER_BATCH: u64 = 8;
-/// Most transactions of a block at light load: a few clients that each wait for their receipt. Concurrent load soon exceeds
-/// it, and the pause that follows keeps its blocks above it.
-const LIGHT_TRANSACTIONS: usize = 4;
+/// Most transactions in a block that still counts as light load: a few clients that each await
+/// their receipt. Concurrent load soon exceeds this, and the pause then keeps its blocks larger.
+const MAX_LIGHT_LOAD_TRANSACTIONS: usize = 4;
 
-/// The distance between the blocks that this node builds.
+/// Computes the waits before this node's next block from the blocks that it last built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pace {
+    /// The interval between blocks under full load.
     longest: Duration,
-    /// When the last block was started.
+    /// When this node started to build its last block.
     last: Option<Now>,
-    /// Time for which its transactions had gathered; `None` when the block before it is unknown.
+    /// How long the transactions of the last block had gathered, which is the time between the
+    /// starts of the last two blocks. `None` until this node has started two blocks.
     gathered: Option<Duration>,
-    /// The next block is started no earlier than this after the last one.
+    /// How long after the start of the last block the next one may start.
     distance: Duration,
-    /// Time in which [`BATCH_GAS`] arrives, at the rates of the last block and of the one before it.
+    /// Time in which [`BATCH_GAS`] arrives, at the rate of the last block and of the one before it.
     batch_times: [Duration; 2],
-    /// Transactions of the last block.
+    /// Number of transactions in the last block.
     transactions: usize,
-    /// Gas that they used.
+    /// Gas that the last block used.
     gas: u64,
 }
 
@@ -67,77 +76,114 @@ impl Pace {
         }
     }
 
-    /// Returns the time for which the next block must wait.
+    /// Returns how much longer transactions should gather before the next block is built.
     pub(crate) fn left(&self, now: Now) -> Duration {
-        let due = self.last.map(|last| last + self.distance);
-        let left = due.map_or(Duration::ZERO, |due| due.saturating_sub(now));
-        left.min(self.until_batch(now, BATCH_GAS))
+        let until_interval_ends = match self.last {
+            Some(started_at) => (started_at + self.distance).saturating_sub(now),
+            None => Duration::ZERO,
+        };
+        until_interval_ends.min(self.until_batch(now, BATCH_GAS))
     }
 
-    /// Returns the gas of the next batch, when `backlog` transactions wait at the start of its height.
+    /// Returns the gas of the next batch, if `backlog` transactions wait when its height starts.
     pub(crate) fn batch_gas(&self, backlog: usize, fixed_fee_gas_limit: Option<u64>) -> u32 {
-        // If another block like the last one is waiting, that one may have been full, of bytes or of execution time.
-        let Some(limit) = fixed_fee_gas_limit.filter(|_| backlog < self.transactions) else {
+        // Unless the fee is fixed, larger blocks would raise the base fee.
+        let Some(gas_limit) = fixed_fee_gas_limit else {
             return BATCH_GAS;
         };
-        let waiting = self.gas / self.transactions as u64 * backlog as u64;
-        // Below the limit, so that a full block shortens the next pause.
-        let gas = waiting
+
+        // If the backlog is as large as the last block, that block may have hit its limit of bytes
+        // or of execution time. Waiting longer would then not make the next block any larger.
+        if backlog >= self.transactions {
+            return BATCH_GAS;
+        }
+
+        let gas_per_transaction = self.gas / self.transactions as u64;
+        let backlog_gas = gas_per_transaction * backlog as u64;
+
+        // Aim below the gas limit. A full block then exceeds the batch, which shows that the load
+        // has risen, and shortens the next pause.
+        let target_gas = backlog_gas
             .saturating_mul(BACKLOGS_PER_BATCH)
-            .min(limit / 4 * 3);
-        u32::try_from(gas)
+            .min(gas_limit / 4 * 3);
+        u32::try_from(target_gas)
             .unwrap_or(u32::MAX)
             .clamp(BATCH_GAS, MAX_BATCH_GAS)
     }
 
-    /// Returns the pause before the next height, which ends with a batch of `gas` or after `timeout`. Under load the timeout
-    /// runs from the start of the last block: transactions have gathered while that was decided.
-    pub(crate) fn pause(&self, now: Now, gas: u32, timeout: Duration) -> Duration {
-        let since = self.last.filter(|_| !self.is_light()).unwrap_or(now);
-        (since + timeout)
-            .saturating_sub(now)
-            .min(self.until_batch(now, gas))
+    /// Returns the pause before the next height. It ends when `batch_gas` should have arrived, and
+    /// after `batch_timeout` at the latest.
+    pub(crate) fn pause(&self, now: Now, batch_gas: u32, batch_timeout: Duration) -> Duration {
+        // Under load, count the timeout from the start of the last block, because transactions have
+        // already gathered while that block was being decided.
+        let timeout_starts_at = match self.last {
+            Some(started_at) if !self.is_light() => started_at,
+            _ => now,
+        };
+
+        let until_timeout = (timeout_starts_at + batch_timeout).saturating_sub(now);
+        until_timeout.min(self.until_batch(now, batch_gas))
     }
 
-    /// Returns the time until so much gas should have arrived for the next block. The faster of two blocks counts: one that is
-    /// empty because the base fee has to fall says nothing about the load.
-    fn until_batch(&self, now: Now, gas: u32) -> Duration {
-        let [last, before] = self.batch_times;
-        let elapsed = now.saturating_sub(self.last.unwrap_or(now));
-        (last.min(before).saturating_mul(gas) / BATCH_GAS).saturating_sub(elapsed)
+    /// Returns the time until transactions with `batch_gas` should have arrived for the next block.
+    fn until_batch(&self, now: Now, batch_gas: u32) -> Duration {
+        // Use the higher rate of the last two blocks. A single block may be empty only because the
+        // base fee has to fall, which says nothing about the load.
+        let [by_last_block, by_previous_block] = self.batch_times;
+        let standard_batch_time = by_last_block.min(by_previous_block);
+        let batch_time = standard_batch_time.saturating_mul(batch_gas) / BATCH_GAS;
+
+        let since_last_block = now.saturating_sub(self.last.unwrap_or(now));
+        batch_time.saturating_sub(since_last_block)
     }
 
-    /// Returns whether the last block was so small that a pause would gather little. An empty pool is no such sign: a client
-    /// that has its receipt from a faster node sends again before the proposer has stored the block.
+    /// Returns whether the last block was so small that a pause would gather few transactions.
+    ///
+    /// The txpool cannot tell this, because it is not empty even at light load: a client that gets
+    /// its receipt from a faster node sends again before the proposer has stored the block.
     pub(crate) fn is_light(&self) -> bool {
-        self.transactions <= LIGHT_TRANSACTIONS
+        self.transactions <= MAX_LIGHT_LOAD_TRANSACTIONS
     }
 
-    /// Returns whether a time lies after the start of the last block.
+    /// Returns whether `time` is after the start of the last block, or no block was started yet.
     pub(crate) fn is_since_last(&self, time: Now) -> bool {
-        self.last.is_none_or(|last| last < time)
+        self.last.is_none_or(|started_at| started_at < time)
     }
 
-    /// Records the start of a block.
+    /// Records that this node starts to build a block.
     pub(crate) fn started(&mut self, now: Now) {
-        self.gathered = self.last.map(|last| now.saturating_sub(last));
+        self.gathered = self.last.map(|started_at| now.saturating_sub(started_at));
         self.last = Some(now);
         self.distance = Duration::ZERO;
     }
 
-    /// Records how many transactions the last block has, and the gas that they used.
-    pub(crate) fn built(&mut self, transactions: usize, gas: u64) {
-        (self.transactions, self.gas) = (transactions, gas);
-        let Some(gathered) = self.gathered else {
+    /// Records the size of the block that was just built, and estimates the load from it.
+    pub(crate) fn built(&mut self, transaction_count: usize, gas_used: u64) {
+        self.transactions = transaction_count;
+        self.gas = gas_used;
+
+        let Some(gather_time) = self.gathered else {
             return;
         };
-        let gas = u32::try_from(gas).unwrap_or(u32::MAX);
-        let batch_time = gathered.saturating_mul(BATCH_GAS).checked_div(gas);
-        self.batch_times = [batch_time.unwrap_or(Duration::MAX), self.batch_times[0]];
-        let busy = gathered.as_micros() / BUSY_SPACING.as_micros();
-        let busy = u32::try_from(busy).unwrap_or(u32::MAX).max(1);
-        let found = u32::try_from(transactions).unwrap_or(u32::MAX).min(busy);
-        self.distance = self.longest.mul_f64(f64::from(found) / f64::from(busy));
+
+        // Extrapolate how long a batch takes to arrive. An empty block gives an infinite time.
+        let batch_time = gather_time
+            .saturating_mul(BATCH_GAS)
+            .checked_div(u32::try_from(gas_used).unwrap_or(u32::MAX))
+            .unwrap_or(Duration::MAX);
+        self.batch_times = [batch_time, self.batch_times[0]];
+
+        // The interval before the next block is proportional to the load: the transactions of this
+        // block, as a fraction of those that full load would have brought in the same time.
+        let arrivals_at_full_load = gather_time.as_micros() / BUSY_SPACING.as_micros();
+        let full_load_count = u32::try_from(arrivals_at_full_load)
+            .unwrap_or(u32::MAX)
+            .max(1);
+        let capped_count = u32::try_from(transaction_count)
+            .unwrap_or(u32::MAX)
+            .min(full_load_count);
+        let load_fraction = f64::from(capped_count) / f64::from(full_load_count);
+        self.distance = self.longest.mul_f64(load_fraction);
     }
 }
 
@@ -239,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn under_load_a_slow_height_counts_towards_the_timeout() {
+    fn under_load_the_time_to_decide_a_height_counts_towards_the_batch_timeout() {
         let ms = Duration::from_millis;
         for (transfers, height_ms, pause_ms) in [(100, 100, 150), (100, 300, 0), (1, 100, 250)] {
             let mut pace = Pace::new(&Timing::default());
@@ -253,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_does_not_grow_where_waiting_adds_nothing() {
+    fn a_batch_does_not_grow_without_a_backlog_or_when_blocks_may_be_full() {
         let (mut pace, limit) = (Pace::new(&Timing::default()), Some(20_400_000));
         assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "no block yet");
         pace.built(400, 400 * TRANSFER_GAS);
@@ -292,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_delays_one_block_at_most_by_the_longest_distance() {
+    fn a_burst_of_transactions_delays_only_one_block_by_at_most_the_maximum_interval() {
         let ms = Duration::from_millis;
         let mut pace = Pace::new(&Timing::default());
         pace.started(ms(0));

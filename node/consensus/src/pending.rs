@@ -1,12 +1,18 @@
-//! Planned records that wait for a block.
+//! Pending records: planned epoch records that wait for a block to carry them.
 //!
-//! A node receives a record from the registry or from a peer, and keeps it in memory until a block carries it or
-//! another one in its place, or it expires. The registry, and every node that holds the record, send it again, so that
-//! nothing is lost with a restart.
+//! A node receives such a record from the registry or from a peer. It keeps the record until a
+//! block carries this record or a competing one, or until the record expires. The records are kept
+//! in memory only. A restart loses nothing, because the registry and every node that holds a record
+//! send it again.
 //!
-//! Several records may wait: only one of them can succeed the epoch in force, but a change that must wait for its time
-//! must not keep a failed validator's seat from another node, nor must a flood of records signed with a stolen key.
-//! Approvals are collected here: copies of one record differ in them.
+//! Only one record can succeed the epoch in force, but several may be pending. Otherwise a change
+//! that is waiting out the change delay, or a flood of records signed with a stolen key, could
+//! block the replacement of a failed validator.
+//!
+//! Copies of one record may carry different approvals. They are merged here.
+//!
+//! A *proposal* in this module is a record that changes owners, parameters or forks, not a block
+//! proposal. A later proposal *supersedes* an earlier one.
 
 use std::sync::Arc;
 
@@ -17,71 +23,72 @@ use axolotl_common::{
     owners::check_succession,
     params::FixedParams,
     proposal::Motion,
+    sim_assert,
 };
 
 use crate::{input::Now, mutant};
 
-/// Most records that wait: one that takes force now, one that waits for its time, and as many that replace them.
-const MAX_WAITING: usize = 4;
+/// How many records may be pending: one that can take force now, one that waits for its change
+/// delay, and a replacement for each of the two.
+const MAX_PENDING_RECORDS: usize = 4;
 
-/// The state against which a record is checked.
+/// The state of the chain that decides whether the next block may carry a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing<'a> {
-    /// The chain.
     pub(crate) chain: &'a ChainRef,
-    /// The keys that may sign its records.
+    /// The keys that may sign the chain's records.
     pub(crate) authorities: &'a Authorities,
-    /// Validators of the next block.
+    /// The validators of the next block.
     pub(crate) validators: &'a ValidatorSet,
-    /// Height of that block.
+    /// The height of the next block.
     pub(crate) height: Height,
-    /// The forks that the chain follows and activates, up to the block below.
+    /// The fork that the chain follows and any that it has scheduled, as of the head.
     pub(crate) forks: ForkSchedule,
     /// The newest fork that the genesis names.
     pub(crate) genesis_fork: Fork,
-    /// The parameters that the chain follows and has scheduled, up to the block below.
+    /// The parameters that the chain follows and any that it has scheduled, as of the head.
     pub(crate) params: &'a ParamsSchedule,
-    /// What bounds them.
+    /// The settings of the genesis that limit which parameters a record may set.
     pub(crate) fixed_params: &'a FixedParams,
 }
 
-/// Result of offering a record.
+/// The result of inserting a record that is not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
-    /// The record waits for a block now.
+    /// The record is new, and is now pending.
     New,
-    /// The record was waiting for a block, and has more approvals now.
+    /// The record was already pending, and this copy added approvals to it.
     Approved,
-    /// The record was waiting for a block before.
+    /// The record was already pending, and this copy added nothing.
     Known,
-    /// The record is that of the epoch in force.
+    /// The record is that of the epoch in force, so it was not inserted.
     InForce,
 }
 
 /// Why a planned record is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotKept {
-    /// The record is too large: the peer that passed it on is at fault.
+    /// The record is too large for a block. It would take this many bytes there.
     #[error("a record of {0} bytes, at most {MAX_RECORD_BYTES} allowed")]
     Size(usize),
-    /// The record is not signed by the authority: the peer that passed it on is at fault.
+    /// The record is not signed by the authority.
     #[error("the record is not signed by the authority of this chain")]
     Signature,
-    /// No block on top of this chain may carry the record.
+    /// No block on top of this node's chain may carry the record.
     #[error("request: {0}")]
     Void(PlannedFault),
-    /// As many records wait as there is room for, and this one is of no more use than they are.
+    /// The limit of pending records is reached, and this record may not evict any of them.
     #[error(
-        "{MAX_WAITING} records are waiting for a block; the record of epoch {0} will be offered again later"
+        "{MAX_PENDING_RECORDS} records are waiting for a block; the record of epoch {0} will be offered again later"
     )]
     Full(Epoch),
-    /// A later proposal waits.
+    /// The record is a proposal, and a later proposal is pending.
     #[error("the proposal of epoch {0} is superseded by a later one")]
     Superseded(Epoch),
 }
 
 impl NotKept {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Size(_) => "record_size",
@@ -92,16 +99,17 @@ impl NotKept {
         }
     }
 
-    /// Returns whether the peer that passed the record on is at fault.
+    /// Returns whether a peer that gossiped the record is at fault. The other refusals depend on
+    /// this node's state, which a correct peer need not share.
     pub fn is_peer_fault(&self) -> bool {
         matches!(self, Self::Size(_) | Self::Signature)
     }
 }
 
-/// Why a record no longer waits.
+/// Why a record is no longer pending.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Dropped {
-    /// The epoch of the record is in force.
+    /// The record's epoch is in force.
     #[error("it is in force")]
     InForce,
     /// No block above the head may carry the record.
@@ -109,26 +117,28 @@ pub(crate) enum Dropped {
     Void(PlannedFault),
 }
 
-/// A record that waits.
+/// A planned record that waits for a block.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
-    /// The record, with all approvals that are known here.
+    /// The record, with all valid approvals that this node has received for it.
     pub(crate) signed: Arc<SignedRecord>,
-    /// When this node first received the record.
+    /// When this node first received the record. The change delay runs from this time.
     pub(crate) since: Now,
 }
 
-/// Returns the generation of a record's authority, then its number: a replaced key keeps no place by high numbers.
+/// Returns the sort key that decides which record is the later one: the generation of the signing
+/// authority, then the record's number. The generation comes first, so that a replaced authority
+/// cannot keep its records pending by giving them high numbers.
 fn rank(signed: &SignedRecord) -> (u64, Epoch) {
-    (
-        Appointment::generation_of(signed.appointment.as_deref()),
-        signed.record.number,
-    )
+    let generation = Appointment::generation_of(signed.appointment.as_deref());
+    (generation, signed.record.number)
 }
 
-/// Returns whether both records are proposals, and the first withdraws the second.
+/// Returns whether both records are proposals with the same predecessor, and `later` outranks
+/// `earlier`.
 fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedRecord) -> bool {
     let is_proposal = |signed: &SignedRecord| Motion::of(validators, &signed.record).is_some();
+
     rank(later) > rank(earlier)
         && later.record.succeeds == earlier.record.succeeds
         && is_proposal(later)
@@ -136,158 +146,218 @@ fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedR
         && !mutant!(WithdrawalIgnored)
 }
 
-/// The records that wait, in ascending order of their numbers.
+/// This node's pending records. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct PendingRecords {
+    /// Sorted by record number, in ascending order.
     waiting: Vec<Waiting>,
 }
 
 impl PendingRecords {
-    /// Returns the records that wait, in ascending order of their numbers.
+    /// Returns the pending records, in ascending order of their numbers.
     pub(crate) fn all(&self) -> &[Waiting] {
         &self.waiting
     }
 
-    /// Returns the record with the highest number.
+    /// Returns the pending record with the highest number.
     pub(crate) fn newest(&self) -> Option<&SignedRecord> {
-        self.waiting.last().map(|waiting| &*waiting.signed)
+        self.waiting.last().map(|pending| &*pending.signed)
     }
 
-    /// Returns since when a record has been known here.
+    /// Returns when this node first received the record, if it is pending.
     pub(crate) fn known_since(&self, signed: &SignedRecord) -> Option<Now> {
-        let same = |waiting: &&Waiting| waiting.signed.record == signed.record;
-        self.waiting.iter().find(same).map(|waiting| waiting.since)
+        self.waiting
+            .iter()
+            .find(|pending| pending.signed.record == signed.record)
+            .map(|pending| pending.since)
     }
 
-    /// Returns whether a record is a proposal, and a later one waits.
+    /// Returns whether the record is a proposal, and a later proposal is pending.
     pub(crate) fn supersedes(&self, validators: &ValidatorSet, signed: &SignedRecord) -> bool {
         self.waiting
             .iter()
-            .any(|later| supersedes(validators, &later.signed, signed))
+            .any(|pending| supersedes(validators, &pending.signed, signed))
     }
 
-    /// Offers a record from the registry or from a peer. When there is no room, a record for which this node would not
-    /// vote (`is_useful`) gives way, the one with the lowest [`rank`] first.
+    /// Checks a record from the registry or from a peer, and makes it pending. If the record is
+    /// already pending, only merges its approvals.
+    ///
+    /// At the limit of pending records, `would_vote_for` decides which one may be evicted.
     pub(crate) fn offer(
         &mut self,
-        standing: &Standing<'_>,
+        context: &Standing<'_>,
         signed: &SignedRecord,
         now: Now,
-        is_useful: impl Fn(&Waiting) -> bool,
+        would_vote_for: impl Fn(&Waiting) -> bool,
     ) -> Result<Kept, NotKept> {
-        let number = signed.record.number;
-        let size = signed.size();
-        // As an EIP-7685 request it has one more byte, for the type.
-        if size >= MAX_RECORD_BYTES {
-            return Err(NotKept::Size(size + 1));
+        // In a block the record is an EIP-7685 request, which has one more byte for its type.
+        let size_bytes = signed.size();
+        if size_bytes >= MAX_RECORD_BYTES {
+            return Err(NotKept::Size(size_bytes + 1));
         }
-        // Two records of one number may wait: a thief of the authority's key must not be able to block the registry's.
-        let mut waiting = self.waiting.iter_mut().map(|waiting| &mut waiting.signed);
-        if let Some(known) = waiting.find(|known| known.record == signed.record) {
-            return Ok(match standing.approve(known, &signed.approvals) {
-                true => Kept::Approved,
-                false => Kept::Known,
+
+        // Compare whole records, not numbers. Two records with one number may both be pending, or a
+        // thief of the authority's key could block the registry's record by using its number first.
+        let same_record = self
+            .waiting
+            .iter_mut()
+            .find(|pending| pending.signed.record == signed.record);
+        if let Some(pending) = same_record {
+            let gained_approvals = context.merge_approvals(&mut pending.signed, &signed.approvals);
+            return Ok(if gained_approvals {
+                Kept::Approved
+            } else {
+                Kept::Known
             });
         }
-        if !signed.may_have_other_owners(standing.validators) && !standing.is_signed(signed) {
+
+        // A bad signature counts against the peer that sent the record. So skip this check if
+        // owners that this node does not know may have appointed the signer. Such a record does not
+        // succeed the epoch in force, and is refused below without blame.
+        let can_judge_signer = !signed.may_have_other_owners(context.validators);
+        if can_judge_signer && !context.is_signed_by_authority(signed) {
             return Err(NotKept::Signature);
         }
-        if signed.record.hash(standing.chain) == standing.validators.record_hash() {
+
+        if signed.record.hash(context.chain) == context.validators.record_hash() {
             return Ok(Kept::InForce);
         }
-        standing.check(signed).map_err(NotKept::Void)?;
-        check_succession(standing.chain, standing.validators, &signed.record)
+
+        context
+            .check_block_may_carry(signed)
+            .map_err(NotKept::Void)?;
+        check_succession(context.chain, context.validators, &signed.record)
             .map_err(|fault| NotKept::Void(fault.into()))?;
-        let mut kept = Arc::new(SignedRecord {
+
+        // The authority's signature covers neither approvals nor acknowledgements, so anybody can
+        // add some. Keep only the approvals that verify.
+        let mut verified_copy = Arc::new(SignedRecord {
             approvals: Vec::new(),
             acknowledgements: Vec::new(),
             ..signed.clone()
         });
-        standing.approve(&mut kept, &signed.approvals);
-        let new = Waiting {
-            signed: kept,
+        context.merge_approvals(&mut verified_copy, &signed.approvals);
+        let new_record = Waiting {
+            signed: verified_copy,
             since: now,
         };
-        // Only the last proposal waits: an operator can correct or withdraw one before its time has come.
-        if self.supersedes(standing.validators, signed) {
-            return Err(NotKept::Superseded(number));
+
+        // Only the latest proposal stays pending, so that an operator can correct or withdraw a
+        // proposal before it takes force.
+        if self.supersedes(context.validators, signed) {
+            return Err(NotKept::Superseded(signed.record.number));
         }
         self.waiting
-            .retain(|earlier| !supersedes(standing.validators, signed, &earlier.signed));
-        if self.waiting.len() >= MAX_WAITING {
-            let useless = self
-                .waiting
-                .iter()
-                .enumerate()
-                .filter(|(_, other)| !is_useful(other));
-            match useless.min_by_key(|(_, other)| rank(&other.signed)) {
-                Some((place, lowest)) if is_useful(&new) || rank(&lowest.signed) < rank(signed) => {
-                    self.waiting.remove(place);
-                }
-                _ => return Err(NotKept::Full(number)),
-            }
-        }
-        self.waiting.push(new);
+            .retain(|pending| !supersedes(context.validators, signed, &pending.signed));
+
+        self.make_room_for(&new_record, would_vote_for)?;
+        self.waiting.push(new_record);
         self.waiting
-            .sort_by_key(|waiting| waiting.signed.record.number);
+            .sort_by_key(|pending| pending.signed.record.number);
         Ok(Kept::New)
     }
 
-    /// Adds approvals to the record with this hash. Returns the record, if it has more approvals now.
-    pub(crate) fn approve(
+    /// Evicts a record if the limit of pending records is reached, or refuses the new record.
+    fn make_room_for(
         &mut self,
-        standing: &Standing<'_>,
-        is_meant: impl Fn(&SignedRecord) -> bool,
-        approvals: &[Approval],
-    ) -> Option<Arc<SignedRecord>> {
-        let mut waiting = self.waiting.iter_mut();
-        let known = &mut waiting.find(|waiting| is_meant(&waiting.signed))?.signed;
-        standing
-            .approve(known, approvals)
-            .then(|| Arc::clone(known))
+        new_record: &Waiting,
+        would_vote_for: impl Fn(&Waiting) -> bool,
+    ) -> Result<(), NotKept> {
+        sim_assert!(
+            self.waiting.len() <= MAX_PENDING_RECORDS,
+            "evicting one pending record is enough to make room"
+        );
+
+        if self.waiting.len() < MAX_PENDING_RECORDS {
+            return Ok(());
+        }
+
+        // Never evict a record that this node would vote for. Otherwise a flood of records signed
+        // with a stolen key could displace the replacement of a failed validator.
+        let lowest_evictable = self
+            .waiting
+            .iter()
+            .enumerate()
+            .filter(|(_, pending)| !would_vote_for(pending))
+            .min_by_key(|(_, pending)| rank(&pending.signed));
+        let Some((index, evictable)) = lowest_evictable else {
+            return Err(NotKept::Full(new_record.signed.record.number));
+        };
+
+        let prefers_new_record =
+            would_vote_for(new_record) || rank(&new_record.signed) > rank(&evictable.signed);
+        if !prefers_new_record {
+            return Err(NotKept::Full(new_record.signed.record.number));
+        }
+
+        self.waiting.remove(index);
+        Ok(())
     }
 
-    /// Drops the records that no block above the new head may carry: one is in force, or they have expired. Returns
-    /// their epochs with the reasons.
-    pub(crate) fn on_head(&mut self, standing: &Standing<'_>) -> Vec<(Epoch, Dropped)> {
+    /// Adds approvals to the first pending record that `is_target` selects. Returns that record if
+    /// it gained any.
+    pub(crate) fn approve(
+        &mut self,
+        context: &Standing<'_>,
+        is_target: impl Fn(&SignedRecord) -> bool,
+        approvals: &[Approval],
+    ) -> Option<Arc<SignedRecord>> {
+        let target = self
+            .waiting
+            .iter_mut()
+            .find(|pending| is_target(&pending.signed))?;
+
+        let gained_approvals = context.merge_approvals(&mut target.signed, approvals);
+        gained_approvals.then(|| Arc::clone(&target.signed))
+    }
+
+    /// Drops the records that no block above the new head may carry, for example because they have
+    /// expired or another epoch is in force. Returns the epoch of each, with the reason.
+    pub(crate) fn on_head(&mut self, context: &Standing<'_>) -> Vec<(Epoch, Dropped)> {
         let mut dropped = Vec::new();
-        self.waiting.retain(|waiting| {
-            let Err(fault) = standing.check(&waiting.signed) else {
+
+        self.waiting.retain(|pending| {
+            let Err(fault) = context.check_block_may_carry(&pending.signed) else {
                 return true;
             };
-            let number = waiting.signed.record.number;
-            let why = match standing.validators.epoch() == number {
-                true => Dropped::InForce,
-                false => Dropped::Void(fault),
+
+            let epoch = pending.signed.record.number;
+            let reason = if epoch == context.validators.epoch() {
+                Dropped::InForce
+            } else {
+                Dropped::Void(fault)
             };
-            dropped.push((number, why));
+            dropped.push((epoch, reason));
             false
         });
+
         dropped
     }
 }
 
 impl Standing<'_> {
-    fn is_signed(&self, signed: &SignedRecord) -> bool {
+    fn is_signed_by_authority(&self, signed: &SignedRecord) -> bool {
         self.authorities
             .signer(self.chain, self.validators.ownership(), signed)
             .is_some()
     }
 
-    /// Adds valid approvals that the record lacks: of members that gain or lose a seat, of holders of offline keys, and of owners.
-    /// Returns whether there are any.
-    fn approve(&self, signed: &mut Arc<SignedRecord>, approvals: &[Approval]) -> bool {
-        let news = self
-            .authorities
-            .new_approvals(self.chain, self.validators, signed, approvals);
-        if news.is_empty() {
+    /// Adds the valid approvals that the record lacks, and returns whether there were any. Only old
+    /// and new validators, holders of offline keys, and owners can approve a record.
+    fn merge_approvals(&self, signed: &mut Arc<SignedRecord>, approvals: &[Approval]) -> bool {
+        let new_approvals =
+            self.authorities
+                .new_approvals(self.chain, self.validators, signed, approvals);
+        if new_approvals.is_empty() {
             return false;
         }
-        Arc::make_mut(signed).approvals.extend(news);
+
+        Arc::make_mut(signed).approvals.extend(new_approvals);
         true
     }
 
-    fn check(&self, signed: &SignedRecord) -> Result<(), PlannedFault> {
+    /// Checks that the next block may carry the record.
+    fn check_block_may_carry(&self, signed: &SignedRecord) -> Result<(), PlannedFault> {
         check_proposed(
             self.chain,
             self.authorities,
@@ -295,7 +365,9 @@ impl Standing<'_> {
             self.height,
             signed,
         )?;
-        // A record that no block may carry must not stand in front of those that a block may.
+
+        // Also try to apply a change of forks or parameters. If an invalid change stayed pending, a
+        // proposer could choose it over the records that a block may carry.
         if let RecordKind::Fork(change) = signed.record.kind {
             self.forks.with(change, self.height, self.genesis_fork)?;
         }

@@ -1,14 +1,20 @@
-//! The order of proposers.
+//! The order in which validators propose.
 //!
-//! The leader is sticky: the builder of the last block proposes in round 0, and each failed round moves on to the
-//! next validator in the record's list order. Every `term` blocks the next validator leads, so that nobody leads for
-//! ever. The builder is read from the header, never derived from the round of a certificate: nodes may decide one
-//! block in different rounds.
+//! The *leader* is the proposer of round 0. It is sticky: the builder of the last block leads the
+//! next height too, and each failed round moves on to the next validator in the epoch record's
+//! list. The heights are divided into *terms*, and each term starts with another leader, so that no
+//! validator leads for ever.
 //!
-//! Where the genesis allows it, a leader may name its successor in the header of its block, once the term is old enough.
-//! Then the height alone says whose turn it is when a term begins: if the last builder did, two validators could pass
-//! the lead to each other and back for ever. A name that no validator has changes nothing. All that counts is in the
-//! last header and the validators of the height, so a copied state, a checkpoint and a recovered chain give the same order.
+//! The last builder is read from the block's header. It cannot be derived from the round of the
+//! commit certificate, because nodes may decide the same block in different rounds.
+//!
+//! If the genesis allows it, a leader may name its *successor* in the header of its block, once the
+//! term has lasted long enough. A name that matches no validator is ignored. On such a chain, the
+//! first leader of a term follows from the height alone. If it followed from the last builder, two
+//! validators could pass the lead back and forth for ever.
+//!
+//! The order depends only on the last header and on the validator sets. So a node computes the same
+//! order after state sync, from a checkpoint, and after a recovery.
 
 use axolotl_common::{
     Height, KeyPrefix, Origin, PublicKey, ValidatorSet, genesis::GenesisDocument,
@@ -16,14 +22,15 @@ use axolotl_common::{
 
 use crate::mutant;
 
-/// How long a validator leads; parameters of the chain.
+/// The chain's parameters that say how long a validator leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// Where the first term begins.
+    /// The height of the genesis block, from which terms are counted.
     pub origin: Origin,
-    /// Number of blocks after which the next validator leads.
+    /// Length of a term, in blocks.
     pub blocks: u64,
-    /// Number of blocks of a term after which a leader may name its successor; `None`: never.
+    /// Number of blocks into a term from which a leader may name its successor; `None` if the chain
+    /// does not allow successors.
     pub min_blocks: Option<u64>,
 }
 
@@ -38,78 +45,106 @@ impl From<&GenesisDocument> for Terms {
 }
 
 impl Terms {
-    /// Returns the number of the term of a height, and how many of its heights are below this one.
-    fn place(self, height: Height) -> (u64, u64) {
-        let blocks = self.blocks.max(1);
-        let passed = self.origin.blocks_up_to(height);
-        (passed / blocks, passed % blocks)
+    /// Returns the number of the term that contains a height, and the height's offset in that term.
+    fn term_and_offset(self, height: Height) -> (u64, u64) {
+        let term_length = self.blocks.max(1);
+        let since_origin = self.origin.blocks_up_to(height);
+        (since_origin / term_length, since_origin % term_length)
     }
 
     /// Returns whether the block below this height may name the leader of this height.
     pub(crate) fn allow_successor(self, height: Height) -> bool {
-        let (_, passed) = self.place(height);
-        self.min_blocks.is_some_and(|least| passed >= least.max(1))
+        let (_, offset) = self.term_and_offset(height);
+        self.min_blocks
+            .is_some_and(|min_offset| offset >= min_offset.max(1))
     }
 }
 
-/// Returns the validators in the order in which they propose at `height`, round 0 first. `last_builder` built the block
-/// below, and named `successor` in it.
+/// Returns the validators in the order in which they propose at `height`, starting with round 0.
+///
+/// `last_builder` built the block below, and named `successor` in its header. If that block is of
+/// another epoch, `previous_validators` are the validators of that epoch.
 pub fn proposer_order(
     height: Height,
     validators: &ValidatorSet,
     last_builder: Option<&PublicKey>,
     successor: Option<KeyPrefix>,
-    previous: Option<&ValidatorSet>,
+    previous_validators: Option<&ValidatorSet>,
     terms: Terms,
 ) -> Vec<PublicKey> {
-    let mut order: Vec<PublicKey> = validators.members().iter().map(|m| m.public_key).collect();
-    let first = match last_builder {
-        Some(builder) => by_term(height, &order, successor, terms)
-            .unwrap_or_else(|| after(height, validators, builder, previous, terms)),
+    let mut order: Vec<PublicKey> = validators
+        .members()
+        .iter()
+        .map(|member| member.public_key)
+        .collect();
+
+    let leader_index = match last_builder {
+        Some(builder) => designated_leader(height, &order, successor, terms).unwrap_or_else(|| {
+            leader_from_last_builder(height, validators, builder, previous_validators, terms)
+        }),
+        // The first validator of the list leads the first block after the genesis.
         None => 0,
     };
-    let places = order.len().max(1);
-    order.rotate_left(first % places);
+
+    let validator_count = order.len().max(1);
+    order.rotate_left(leader_index % validator_count);
     order
 }
 
-/// Returns the place of the validator whose turn it is when a term begins, or of the one that the last builder named.
-fn by_term(
+/// Returns the index of the validator whose turn it is at the start of a term, or else of the
+/// successor that the last block names. Returns `None` if neither applies.
+fn designated_leader(
     height: Height,
-    order: &[PublicKey],
+    validator_keys: &[PublicKey],
     successor: Option<KeyPrefix>,
     terms: Terms,
 ) -> Option<usize> {
+    // Both rules apply only on chains that allow successors.
     terms.min_blocks?;
-    let (term, passed) = terms.place(height);
-    if passed == 0 && !mutant!(TurnAfterBuilder) {
-        return usize::try_from(term % order.len().max(1) as u64).ok();
+
+    let (term, offset) = terms.term_and_offset(height);
+    let is_start_of_term = offset == 0;
+    if is_start_of_term && !mutant!(TurnAfterBuilder) {
+        let validator_count = validator_keys.len().max(1) as u64;
+        return usize::try_from(term % validator_count).ok();
     }
-    let named = successor.filter(|_| terms.allow_successor(height))?;
-    order.iter().position(|key| key.prefix() == named)
+
+    if !terms.allow_successor(height) {
+        return None;
+    }
+    let successor = successor?;
+    validator_keys
+        .iter()
+        .position(|key| key.prefix() == successor)
 }
 
-/// Returns the place of the last builder, or of the one after it when its term is over.
-fn after(
+/// Returns the index of the last builder, or of the next validator if the builder's term is over or
+/// the builder has left the set. The caller wraps the index around the end of the list.
+fn leader_from_last_builder(
     height: Height,
     validators: &ValidatorSet,
-    builder: &PublicKey,
-    previous: Option<&ValidatorSet>,
+    last_builder: &PublicKey,
+    previous_validators: Option<&ValidatorSet>,
     terms: Terms,
 ) -> usize {
-    if let Some(position) = validators.position(builder) {
-        let (_, passed) = terms.place(height);
-        return position + usize::from(passed == 0);
+    if let Some(builder_index) = validators.position(last_builder) {
+        let (_, offset) = terms.term_and_offset(height);
+        let is_start_of_term = offset == 0;
+        return builder_index + usize::from(is_start_of_term);
     }
-    // The builder has left the set: take the first after it in the previous order that is still a member.
-    let Some((previous, left)) = previous.and_then(|set| Some((set, set.position(builder)?)))
-    else {
+
+    // The builder has left the set. Continue from its index in the previous epoch's list, with the
+    // first node that is still a validator. If there is none, start at the top of the new list.
+    let Some(previous_validators) = previous_validators else {
         return 0;
     };
-    let members = previous.members();
-    (1..members.len())
-        .map(|step| &members[(left + step) % members.len()].public_key)
-        .find_map(|key| validators.position(key))
+    let Some(previous_index) = previous_validators.position(last_builder) else {
+        return 0;
+    };
+    let previous_members = previous_validators.members();
+    (1..previous_members.len())
+        .map(|distance| &previous_members[(previous_index + distance) % previous_members.len()])
+        .find_map(|member| validators.position(&member.public_key))
         .unwrap_or(0)
 }
 
@@ -119,7 +154,7 @@ mod tests {
     use crate::test_support::{key, set};
 
     #[test]
-    fn the_order_follows_the_last_builder() {
+    fn the_last_builder_leads_until_its_term_ends_or_it_leaves_the_set() {
         // (height, members, builder, previous members, term) -> order
         type Case = (
             u64,
@@ -184,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_count_from_the_origin() {
+    fn leader_terms_are_counted_from_the_height_of_the_genesis() {
         let (validators, builder) = (set(0, &[1, 2, 3, 4]), key(1).public());
         for start in [7, (5 << 32) + 3] {
             let terms = Terms {
@@ -201,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_names_its_successor_once_the_term_is_old_enough() {
+    fn a_named_successor_leads_only_after_the_minimum_blocks_of_a_term() {
         let terms = Terms {
             origin: Origin::ZERO,
             blocks: 10,

@@ -1,7 +1,8 @@
-//! Which blocks a node may prune to meet its size budget.
+//! Decides which blocks a node may prune to meet its size budget.
 //!
-//! The registry permits pruning below a height, and names the full copies that hold those blocks. A permit may be late, or come
-//! from a registry that knows too little, so the node checks it against its own promise and its own connections.
+//! The registry sends a *permit* to prune below a height. The permit names the *full copies*: nodes
+//! that have promised to keep every block. A permit may arrive late, or come from a registry with
+//! outdated knowledge, so the node checks it against its own state and its own connections.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
@@ -10,28 +11,40 @@ use axolotl_common::{Height, Origin, PublicKey};
 use crate::mutant;
 
 /// Fewest full copies that a permit must name.
-const MIN_COPIES: usize = 2;
+const MIN_FULL_COPIES: usize = 2;
 
-/// Returns the height below which a permit allows pruning now, or `None` if it allows none. `peers` has the heights that each
-/// connected peer holds.
+/// Returns the height below which a permit allows pruning now, or `None` if it allows none.
+///
+/// `permitted_below` and `named_copies` come from the permit. `peer_blocks` has the range of blocks
+/// that each connected peer holds.
 pub fn prunable_below(
     origin: Origin,
     is_full_copy: bool,
-    below: Height,
-    copies: &[PublicKey],
-    peers: &BTreeMap<PublicKey, RangeInclusive<Height>>,
+    permitted_below: Height,
+    named_copies: &[PublicKey],
+    peer_blocks: &BTreeMap<PublicKey, RangeInclusive<Height>>,
 ) -> Option<Height> {
+    // The permit may have been issued before this node promised to keep every block.
     if is_full_copy && !mutant!(FullCopyPrunes) {
         return None;
     }
     if mutant!(PermitUnchecked) {
-        return Some(below);
+        return Some(permitted_below);
     }
-    let complete = peers
+
+    // Every named copy must be connected, and must hold the chain from its first block.
+    let heads_of_copies: Vec<Height> = peer_blocks
         .iter()
-        .filter(|(key, held)| copies.contains(key) && origin.holds_all(*held.start()));
-    let heads: Vec<Height> = complete.map(|(_, held)| *held.end()).collect();
-    (heads.len() >= copies.len().max(MIN_COPIES)).then(|| heads.into_iter().fold(below, Ord::min))
+        .filter(|(peer, blocks)| named_copies.contains(peer) && origin.holds_all(*blocks.start()))
+        .map(|(_, blocks)| *blocks.end())
+        .collect();
+    let required_copies = named_copies.len().max(MIN_FULL_COPIES);
+    if heads_of_copies.len() < required_copies {
+        return None;
+    }
+
+    // A copy that lags does not hold the blocks above its head yet, so those must stay here.
+    Some(heads_of_copies.into_iter().fold(permitted_below, Ord::min))
 }
 
 #[cfg(test)]

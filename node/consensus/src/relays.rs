@@ -1,9 +1,12 @@
-//! Which messages a node relays to further peers.
+//! Limits how often a node relays the same message to its peers.
 //!
-//! Validators repeat what matters, each time with another [`Message::copy`] number, and a peer that the author does not
-//! reach needs the repetitions. But the signature does not cover that number: a peer that receives a vote can make any
-//! number of copies that gossip takes for new messages, and every node would relay each of them. So a statement is
-//! relayed when it is new, and after that once in an interval.
+//! A *statement* is the signed content of a message: a vote, a proposal or a certificate.
+//! Validators repeat their statements, each time with another [`Message::copy`] number. Those
+//! repetitions must be relayed, because a peer that the author cannot reach depends on them.
+//!
+//! But the signature does not cover the copy number. Any peer that receives a vote can make
+//! unlimited copies that gossip takes for new messages, and every node would relay each of them. So
+//! a statement is relayed when it is new, and after that only once per interval.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,26 +17,63 @@ use crate::{
     message::{Message, MessageKind, Payload},
 };
 
-/// Most places that are remembered: both votes of 128 validators in sixteen rounds. Beyond that, the place farthest
-/// ahead gives way: the present round is what the height is decided in.
+/// Limit on the remembered keys: enough for both votes of 128 validators in sixteen rounds.
 const MAX_PLACES: usize = 4_096;
-/// Different blocks in one place that are relayed: the second one proves that the author contradicts itself, and more
-/// prove nothing new.
-const MAX_BLOCKS_PER_PLACE: usize = 2;
+/// Limit on the different blocks that are relayed under one key. The second block proves that the
+/// author equivocates, and further ones prove nothing new.
+const MAX_BLOCKS_PER_KEY: usize = 2;
 
-/// A place of the protocol in which an author makes one statement. Certificates have no author: one is as good as
-/// another, no matter who signed it. The number distinguishes their meanings.
-type Place = (Height, Round, MessageKind, u8, Option<PublicKey>);
+/// Identifies a step of the protocol at which an honest author makes at most one statement.
+/// Keys are ordered by height first, and then by round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StatementKey {
+    height: Height,
+    round: Round,
+    kind: MessageKind,
+    /// Distinguishes the two kinds of round certificate. It is 0 for all other messages.
+    round_certificate_kind: u8,
+    /// `None` for certificates, which are interchangeable whichever validators signed them.
+    author: Option<PublicKey>,
+}
 
-/// The statements that were relayed lately, with the time of the last copy.
+impl StatementKey {
+    fn of(message: &Message) -> Self {
+        let round_certificate_kind = match &message.payload {
+            Payload::Round(certificate) => certificate.kind as u8,
+            _ => 0,
+        };
+        Self {
+            height: message.height(),
+            round: message.round(),
+            kind: message.kind(),
+            round_certificate_kind,
+            author: message.author().copied(),
+        }
+    }
+
+    /// Returns the key that sorts before all others of a height.
+    fn first_of_height(height: Height) -> Self {
+        Self {
+            height,
+            round: Round(0),
+            kind: MessageKind::Prevote,
+            round_certificate_kind: 0,
+            author: None,
+        }
+    }
+}
+
+/// Remembers which statements were relayed recently, to limit the rate of their copies.
 #[derive(Debug)]
 pub struct Relays {
     interval: Duration,
-    places: BTreeMap<Place, Vec<(Option<Hash>, Now)>>,
+    /// For each key, the blocks that its statements support, and when each was last relayed.
+    places: BTreeMap<StatementKey, Vec<(Option<Hash>, Now)>>,
 }
 
 impl Relays {
-    /// Relays copies of one statement once in `interval`, which must be shorter than that in which authors repeat it.
+    /// Creates a limiter that relays each statement once per `interval`. The interval must be
+    /// shorter than that at which authors repeat statements, or repetitions would be dropped.
     pub fn new(interval: Duration) -> Self {
         Self {
             interval,
@@ -41,51 +81,76 @@ impl Relays {
         }
     }
 
-    /// Returns whether an admitted message is to be relayed. Forgets the heights below `height`.
-    pub fn is_due(&mut self, now: Now, height: Height, message: &Message) -> bool {
-        let lowest = (height, Round(0), MessageKind::Prevote, 0, None);
-        if self
+    /// Returns whether an admitted message is to be relayed, and if so records it as relayed.
+    /// Forgets the statements of heights below `current_height`.
+    pub fn is_due(&mut self, now: Now, current_height: Height, message: &Message) -> bool {
+        self.forget_below(current_height);
+
+        let key = StatementKey::of(message);
+        if !self.make_room_for(&key) {
+            return false;
+        }
+
+        let block = supported_block(message);
+        let relayed_blocks = self.places.entry(key).or_default();
+
+        // A copy of a known statement is relayed again only after the interval.
+        let earlier_relay = relayed_blocks
+            .iter_mut()
+            .find(|(relayed_block, _)| *relayed_block == block);
+        if let Some((_, relayed_at)) = earlier_relay {
+            if now.saturating_sub(*relayed_at) < self.interval {
+                return false;
+            }
+            *relayed_at = now;
+            return true;
+        }
+
+        if relayed_blocks.len() >= MAX_BLOCKS_PER_KEY {
+            return false;
+        }
+        relayed_blocks.push((block, now));
+        true
+    }
+
+    fn forget_below(&mut self, height: Height) {
+        let first_to_keep = StatementKey::first_of_height(height);
+        let has_older_keys = self
             .places
             .first_key_value()
-            .is_some_and(|(first, _)| *first < lowest)
-        {
-            self.places = self.places.split_off(&lowest);
+            .is_some_and(|(oldest, _)| *oldest < first_to_keep);
+        if has_older_keys {
+            self.places = self.places.split_off(&first_to_keep);
         }
-        let (meaning, block) = match &message.payload {
-            Payload::Vote(vote) => (0, vote.vote.block),
-            Payload::Proposal { proposal, .. } => (0, Some(proposal.proposal.block)),
-            Payload::Polka(polka) => (0, Some(polka.block)),
-            Payload::Round(certificate) => (certificate.kind as u8, None),
-            Payload::Decided(certificate) => (0, Some(certificate.block)),
-        };
-        let author = message.author().copied();
-        let place = (
-            message.height(),
-            message.round(),
-            message.kind(),
-            meaning,
-            author,
-        );
-        if self.places.len() >= MAX_PLACES && !self.places.contains_key(&place) {
-            match self.places.last_key_value() {
-                Some((farthest, _)) if *farthest > place => drop(self.places.pop_last()),
-                _ => return false,
-            }
+    }
+
+    /// Evicts another key if that is necessary to store `key`. Returns whether `key` can be stored.
+    fn make_room_for(&mut self, key: &StatementKey) -> bool {
+        if self.places.len() < MAX_PLACES || self.places.contains_key(key) {
+            return true;
         }
-        let blocks = self.places.entry(place).or_default();
-        let has_room = blocks.len() < MAX_BLOCKS_PER_PLACE;
-        match blocks.iter_mut().find(|(known, _)| *known == block) {
-            Some((_, at)) if now.saturating_sub(*at) < self.interval => false,
-            Some((_, at)) => {
-                *at = now;
-                true
-            }
-            None if has_room => {
-                blocks.push((block, now));
-                true
-            }
-            None => false,
+
+        // Give up the key that is farthest ahead, which may be the new one. Otherwise a flood of
+        // votes for later rounds could displace those of the round that decides the height.
+        let has_key_farther_ahead = self
+            .places
+            .last_key_value()
+            .is_some_and(|(farthest, _)| farthest > key);
+        if has_key_farther_ahead {
+            self.places.pop_last();
         }
+        has_key_farther_ahead
+    }
+}
+
+/// Returns the block that a message supports; `None` for a nil vote or a round certificate.
+fn supported_block(message: &Message) -> Option<Hash> {
+    match &message.payload {
+        Payload::Vote(vote) => vote.vote.block,
+        Payload::Proposal { proposal, .. } => Some(proposal.proposal.block),
+        Payload::Polka(polka) => Some(polka.block),
+        Payload::Round(_) => None,
+        Payload::Decided(certificate) => Some(certificate.block),
     }
 }
 
@@ -142,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_count_by_their_meaning_not_by_their_signatures() {
+    fn each_kind_of_round_certificate_is_rate_limited_separately() {
         let mut relays = Relays::new(INTERVAL);
         let certificate = |kind| Message {
             copy: 0,
@@ -160,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_the_present_round_comes_first() {
+    fn a_full_relay_table_evicts_the_highest_rounds_in_favour_of_the_current_one() {
         let mut relays = Relays::new(INTERVAL);
         let now = Duration::ZERO;
         let rounds = u32::try_from(MAX_PLACES).unwrap() + 100;

@@ -1,10 +1,16 @@
-//! The decision at startup: what is damaged, what must be regained, and whether the node may sign. The node, the simulator and
-//! `axolotl restore` share it.
+//! The decision at startup: which blocks a node must regain before consensus starts, and whether
+//! its consensus log has lost votes. The node, the simulator and `axolotl restore` share this code.
 //!
-//! A block is durable before the next height begins. So a record above the height to decide proves that the block log has lost
-//! blocks, and that this node may have voted on them. Consensus remembers one height only, and must not start until they are back.
-//! They come from this log if it holds a block with a quorum of precommits or one that a stored record adopts, and otherwise from
-//! peers.
+//! A block is durable before the next height starts. So if the consensus log has a record above the
+//! chain's next height, the block log has lost blocks, and this node may have voted on them.
+//! Consensus remembers its votes for one height only, so it must not start until those blocks are
+//! back.
+//!
+//! A lost block is regained from the consensus log if the log holds its bytes, and either a quorum
+//! of precommits for it or a stored epoch record that adopts it. Otherwise it comes from peers.
+//!
+//! A *position* here is an epoch and a height, compared in that order: a forced recovery may
+//! continue the chain below heights that the previous epoch had reached.
 
 use std::collections::BTreeMap;
 
@@ -22,126 +28,167 @@ use crate::{
     mutant,
 };
 
-/// What a node that has just started does next.
+/// What a node that has just started must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resume {
-    /// No block is missing: it replays the log.
+    /// No block is missing: replay the consensus log, and start consensus.
     Consensus,
-    /// It stores this lost block, and decides again.
+    /// Store this lost block, then decide again.
     Store {
-        /// Proof that the block is final.
+        /// The proof that the block is final.
         proof: BlockProof,
         /// The encoded block.
         bytes: Bytes,
     },
-    /// It puts this stored record into force again, and decides again.
+    /// Put this stored epoch record back into force, then decide again.
     Activate(Box<SignedRecord>),
-    /// It waits until sync has brought the next block, and decides again.
+    /// Wait until sync has fetched the next block, then decide again.
     Fetch,
 }
 
-/// What a node finds on its disk, beside its chain.
+/// What a node finds on its disk at startup, apart from its chain.
 #[derive(Clone, Debug)]
 pub struct DiskEvidence {
-    /// Its key.
+    /// The node's key.
     pub key: PublicKey,
-    /// Its volume.
+    /// The ID of the node's volume.
     pub volume: VolumeId,
     /// The readable records of the consensus log, at least from the head's height on.
     pub records: Vec<LogRecord>,
-    /// For each unreadable stretch, the number of those records that precede it.
+    /// For each unreadable part of the consensus log, the number of readable records before it.
     pub holes: Vec<usize>,
-    /// The highest block that the block log or a checkpoint shows the node to have had.
+    /// The highest block that the node once had, according to its block log or a checkpoint.
     pub reached: Height,
-    /// The recovery, forced and restart records that it had put into force, at least from the head's height on.
+    /// The recovery, forced and restart records that the node had put into force, at least from the
+    /// head's height on.
     pub epochs: Vec<SignedRecord>,
-    /// What an earlier run has stored.
+    /// The losses that an earlier run has stored.
     pub amnesia: Amnesia,
 }
 
-/// The decision. Its `amnesia` is final only with [`Resume::Consensus`].
+/// The decision at startup. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Startup {
-    /// The next step.
+    /// What the node must do next.
     pub resume: Resume,
     /// The highest block that the node is known to have had.
     pub reached: Height,
-    /// How far its own votes reach.
+    /// How far the node's own votes reach in its consensus log.
     pub end: LogEnd,
-    /// What its log has lost.
+    /// What the consensus log has lost. This is final only if the action is
+    /// [`Resume::Consensus`].
     pub amnesia: Amnesia,
 }
 
 impl Startup {
-    /// Decides for a chain whose next height is `next`. `certified` comes from outside, and need not be trusted.
+    /// Decides how a node continues when `next` describes the height above its chain's head.
+    ///
+    /// `certificates` come from outside and need not be trusted. Only this node's own precommits in
+    /// them are used, and their signatures are verified.
     pub fn decide(
         chain: &ChainRef,
         next: &HeightStart,
         disk: &DiskEvidence,
-        certified: &[CommitCertificate],
+        certificates: &[CommitCertificate],
     ) -> Self {
-        // The epoch ranks first: a forced recovery may continue below the heights of the epoch that it ends.
-        let position = (next.validators.epoch(), next.height);
-        let undecided = last_position(&disk.records).map_or(position, |last| last.max(position));
-        let due = disk.epochs.iter().find(|signed| {
-            signed.record.succeeds == next.validators.record_hash()
-                && signed.record.base_height.next() == next.height
-                && !mutant!(StoredRecordIgnored)
-        });
-        let resume = match proven_block(
-            chain,
-            &next.validators,
-            next.height,
-            &disk.records,
-            &disk.epochs,
-        ) {
-            _ if mutant!(ResumedBelowLog) => Resume::Consensus,
-            _ if mutant!(SignedBelowLog) => Resume::Consensus,
-            _ if let Some(signed) = due => Resume::Activate(Box::new(signed.clone())),
-            Some((proof, bytes)) => Resume::Store { proof, bytes },
-            None if undecided > position => Resume::Fetch,
-            None if disk.reached >= next.height && !mutant!(CheckpointIgnored) => Resume::Fetch,
-            None => Resume::Consensus,
+        let epoch = next.validators.epoch();
+        let next_position = (epoch, next.height);
+
+        // The node logs at a position only after it has stored the block below. So every position
+        // below the highest logged one is decided, even if the chain has lost its block.
+        let first_undecided = highest_logged_position(&disk.records)
+            .map_or(next_position, |logged| logged.max(next_position));
+        let (_, first_undecided_height) = first_undecided;
+        let last_decided_height = Height(first_undecided_height.0.saturating_sub(1));
+
+        let action = next_action(chain, next, disk, first_undecided);
+
+        let highest_own_vote = disk
+            .own_votes()
+            .filter(|own| own.vote.epoch >= epoch)
+            .max_by_key(|own| own.vote.position());
+        let log_end = LogEnd {
+            base: (next.height, epoch),
+            own: highest_own_vote,
         };
 
-        let own = disk
-            .own_votes()
-            .filter(|own| own.vote.epoch >= position.0)
-            .max_by_key(|own| own.vote.position());
-        let end = LogEnd {
-            base: (next.height, position.0),
-            own,
-        };
-        let exposed = certified
+        // A loss can be known from an earlier run, from damage to the log, or from a certificate
+        // with a precommit of this node that the log lacks.
+        let stored_loss = disk.stored_loss();
+        let loss_by_damage = disk
+            .log_damage(next, first_undecided)
+            .map(|evidence| LostVotes {
+                up_to: first_undecided,
+                sign: evidence,
+            });
+        let losses_in_certificates = certificates
             .iter()
             .filter_map(|certificate| certificate.precommit_of(&disk.key))
-            .filter(|vote| end.lacks(vote) && vote.verify(chain) && !mutant!(CertificateIgnored));
-        let damage = disk.damage(next, undecided).map(|sign| LostVotes {
-            up_to: undecided,
-            sign,
-        });
-        // An earlier release votes without updating what is stored.
-        let is_stale = |lost: &LostVotes| {
-            disk.own_votes()
-                .any(|own| (own.vote.epoch, own.vote.height) > lost.up_to)
-        };
-        let stored = disk
-            .amnesia
-            .votes
-            .filter(|lost| !is_stale(lost) && !mutant!(UnfitnessForgotten));
-        let losses = stored
+            .filter(|vote| {
+                log_end.lacks(vote) && vote.verify(chain) && !mutant!(CertificateIgnored)
+            })
+            .map(|vote| LostVotes::of(&vote));
+        let lost_votes = stored_loss
             .into_iter()
-            .chain(damage)
-            .chain(exposed.map(|vote| LostVotes::of(&vote)));
+            .chain(loss_by_damage)
+            .chain(losses_in_certificates)
+            .reduce(LostVotes::and);
+
         Self {
-            resume,
-            reached: disk.reached.max(Height(undecided.1.0.saturating_sub(1))),
-            end,
+            resume: action,
+            reached: disk.reached.max(last_decided_height),
+            end: log_end,
             amnesia: Amnesia {
-                votes: losses.reduce(LostVotes::and),
+                votes: lost_votes,
                 seal: disk.amnesia.seal,
             },
         }
+    }
+}
+
+/// Returns how the node regains the next record or block that its chain has lost, or that it may
+/// start consensus because nothing is missing.
+fn next_action(
+    chain: &ChainRef,
+    next: &HeightStart,
+    disk: &DiskEvidence,
+    first_undecided: (Epoch, Height),
+) -> Resume {
+    if mutant!(ResumedBelowLog) {
+        return Resume::Consensus;
+    }
+    if mutant!(SignedBelowLog) {
+        return Resume::Consensus;
+    }
+
+    // A stored record that takes effect at the head comes before any block, because the next block
+    // belongs to that record's epoch.
+    let record_at_head = disk.epochs.iter().find(|signed| {
+        signed.record.succeeds == next.validators.record_hash()
+            && signed.record.base_height.next() == next.height
+            && !mutant!(StoredRecordIgnored)
+    });
+    if let Some(signed) = record_at_head {
+        return Resume::Activate(Box::new(signed.clone()));
+    }
+
+    let logged_block = proven_block(
+        chain,
+        &next.validators,
+        next.height,
+        &disk.records,
+        &disk.epochs,
+    );
+    if let Some((proof, bytes)) = logged_block {
+        return Resume::Store { proof, bytes };
+    }
+
+    let is_log_ahead_of_chain = first_undecided > (next.validators.epoch(), next.height);
+    let once_had_next_block = disk.reached >= next.height && !mutant!(CheckpointIgnored);
+    if is_log_ahead_of_chain || once_had_next_block {
+        Resume::Fetch
+    } else {
+        Resume::Consensus
     }
 }
 
@@ -153,107 +200,166 @@ impl DiskEvidence {
         })
     }
 
-    /// Returns the sign that the log may lack votes of the first position that is not known to be decided.
-    fn damage(&self, next: &HeightStart, undecided: (Epoch, Height)) -> Option<LossSign> {
-        next.validators
-            .member(&self.key)
-            .filter(|member| member.volume_id == self.volume)?;
-        // Positions grow along the log, so the record after a hole bounds what was in it.
-        let matters = |hole: &usize| {
-            let mut after = self.records.iter().skip(*hole);
-            let after = after.find(|record| record.entry != LogEntry::Seal);
-            after.is_none_or(|record| (record.epoch, record.height) >= undecided)
-                || mutant!(EveryHoleMatters)
-        };
-        if self.holes.iter().any(matters) && !mutant!(HoleIgnored) {
+    /// Returns the loss of votes that an earlier run has stored, unless it is out of date.
+    fn stored_loss(&self) -> Option<LostVotes> {
+        let loss = self.amnesia.votes?;
+
+        // An earlier release votes without clearing the stored loss. If the log has a vote above
+        // the loss, such a release has run since, and the loss no longer applies.
+        let has_voted_since = self
+            .own_votes()
+            .any(|own| (own.vote.epoch, own.vote.height) > loss.up_to);
+
+        (!has_voted_since && !mutant!(UnfitnessForgotten)).then_some(loss)
+    }
+
+    /// Returns evidence in the log itself that it may lack this node's votes at `first_undecided`.
+    fn log_damage(&self, next: &HeightStart, first_undecided: (Epoch, Height)) -> Option<LossSign> {
+        // Only a validator on the volume that its epoch names can have voted.
+        let member = next.validators.member(&self.key)?;
+        if member.volume_id != self.volume {
+            return None;
+        }
+
+        let has_harmful_hole = self
+            .holes
+            .iter()
+            .any(|hole| self.hole_may_reach(*hole, first_undecided) || mutant!(EveryHoleMatters));
+        if has_harmful_hole && !mutant!(HoleIgnored) {
             return Some(LossSign::Hole);
         }
-        let precommit = next.last_certificate.as_ref()?.precommit_of(&self.key)?;
-        let goes_on =
-            last_position(&self.records) > Some((precommit.vote.epoch, precommit.vote.height));
-        let is_logged = goes_on
+
+        // A vote is logged before it is sent. So if the head's certificate has a precommit of this
+        // node, an intact log reaches at least as far as that precommit.
+        let head_certificate = next.last_certificate.as_ref()?;
+        let precommit = head_certificate.precommit_of(&self.key)?.vote;
+        let continues_above_head =
+            highest_logged_position(&self.records) > Some((precommit.epoch, precommit.height));
+        let reaches_precommit = continues_above_head
             || self
                 .own_votes()
-                .any(|own| own.vote.position() >= precommit.vote.position());
-        (!is_logged && !mutant!(ShortLogIgnored)).then_some(LossSign::ShortLog)
+                .any(|own| own.vote.position() >= precommit.position());
+
+        (!reaches_precommit && !mutant!(ShortLogIgnored)).then_some(LossSign::ShortLog)
+    }
+
+    /// Returns whether the hole after this many readable records may have held a record at or above
+    /// `position`.
+    fn hole_may_reach(&self, records_before_hole: usize, position: (Epoch, Height)) -> bool {
+        // Positions never decrease along the log, so the record after a hole bounds what the hole
+        // held. Seals are skipped, because a seal names the sealed epoch, not the current one.
+        let record_after_hole = self
+            .records
+            .iter()
+            .skip(records_before_hole)
+            .find(|record| record.entry != LogEntry::Seal);
+
+        record_after_hole.is_none_or(|record| (record.epoch, record.height) >= position)
     }
 }
 
-/// Returns the highest epoch and height at which this node has logged anything.
-fn last_position(records: &[LogRecord]) -> Option<(Epoch, Height)> {
-    // A seal may name an epoch that never took force.
-    let of_heights = records.iter().filter(|r| r.entry != LogEntry::Seal);
-    of_heights.map(|record| (record.epoch, record.height)).max()
+/// Returns the highest epoch and height at which this node has taken part in consensus.
+fn highest_logged_position(log_records: &[LogRecord]) -> Option<(Epoch, Height)> {
+    log_records
+        .iter()
+        // Seals do not count, because a seal may name an epoch that never took force.
+        .filter(|record| record.entry != LogEntry::Seal)
+        .map(|record| (record.epoch, record.height))
+        .max()
 }
 
-/// Returns the block at `height` that a consensus log holds, if its precommits or one of the records in `epochs` prove it.
+/// Returns the block at `height` from a consensus log, with the proof that it is final: an epoch
+/// record that adopts the block, or a quorum of precommits in the log.
 pub fn proven_block(
     chain: &ChainRef,
     validators: &ValidatorSet,
     height: Height,
-    records: &[LogRecord],
-    epochs: &[SignedRecord],
+    log_records: &[LogRecord],
+    epoch_records: &[SignedRecord],
 ) -> Option<(BlockProof, Bytes)> {
-    let adopted = |signed: &SignedRecord| {
-        let handover = signed
-            .record
-            .handover
-            .as_deref()
-            .filter(|handover| handover.adopted && !mutant!(AdoptedBlockUnproven))?;
-        records.iter().find_map(|record| match &record.entry {
-            LogEntry::Block { block, bytes } if *block == handover.base => {
-                Some((BlockProof::Record(Box::new(signed.clone())), bytes.clone()))
-            }
-            _ => None,
+    // Look for an adopted block first. A forced recovery may have discarded another block at this
+    // height, even though that block has a quorum of precommits.
+    let adopted = epoch_records
+        .iter()
+        .filter(|signed| {
+            signed.record.base_height == height && signed.record.number > validators.epoch()
         })
-    };
-    let mut here = epochs.iter().filter(|signed| {
-        signed.record.base_height == height && signed.record.number > validators.epoch()
-    });
-    // The record comes first: a forced one may have given up a block that has its precommits.
-    here.find_map(adopted).or_else(|| {
-        decided_block(chain, validators, height, records)
-            .map(|(certificate, bytes)| (certificate.into(), bytes))
-    })
+        .find_map(|signed| adopted_block(signed, log_records));
+    if adopted.is_some() {
+        return adopted;
+    }
+
+    let (certificate, bytes) = decided_block(chain, validators, height, log_records)?;
+    Some((certificate.into(), bytes))
 }
 
-/// Returns the block at `height` whose bytes and quorum of precommits are among the records.
+/// Returns the block that an epoch record adopts, if the log holds its bytes. The record is the
+/// block's proof.
+fn adopted_block(signed: &SignedRecord, log_records: &[LogRecord]) -> Option<(BlockProof, Bytes)> {
+    let handover = signed.record.handover.as_deref()?;
+    if !handover.adopted || mutant!(AdoptedBlockUnproven) {
+        return None;
+    }
+
+    let bytes = log_records.iter().find_map(|record| match &record.entry {
+        LogEntry::Block { block, bytes } if *block == handover.base => Some(bytes),
+        _ => None,
+    })?;
+    Some((BlockProof::Record(Box::new(signed.clone())), bytes.clone()))
+}
+
+/// Returns the block at `height` for which the log holds both the bytes and a quorum of precommits,
+/// with a certificate made of those precommits.
 fn decided_block(
     chain: &ChainRef,
     validators: &ValidatorSet,
     height: Height,
-    records: &[LogRecord],
+    log_records: &[LogRecord],
 ) -> Option<(CommitCertificate, Bytes)> {
     let epoch = validators.epoch();
-    let at_position = |record: &&LogRecord| (record.epoch, record.height) == (epoch, height);
+    let records_of_height = log_records
+        .iter()
+        .filter(|record| record.epoch == epoch && record.height == height);
+
+    // Collect the blocks by hash, and the signatures of the precommits by round and block.
     let mut blocks = BTreeMap::new();
     let mut precommits: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for record in records.iter().filter(at_position) {
+    for record in records_of_height {
         match &record.entry {
-            LogEntry::Block { block, bytes } => drop(blocks.insert(*block, bytes)),
+            LogEntry::Block { block, bytes } => {
+                blocks.insert(*block, bytes);
+            }
             LogEntry::Vote(signed) if signed.vote.kind == VoteKind::Precommit => {
-                let signers = precommits.entry((signed.vote.round, signed.vote.block));
-                signers
+                precommits
+                    .entry((signed.vote.round, signed.vote.block))
                     .or_default()
                     .insert(signed.vote.validator, signed.signature);
             }
             _ => {}
         }
     }
-    precommits
-        .into_iter()
-        .find_map(|((round, block), signers)| {
-            let (block, bytes) = blocks.get_key_value(&block?)?;
-            let certificate = CommitCertificate {
-                epoch,
-                height,
-                round,
-                block: *block,
-                signatures: signers.into_iter().collect(),
-            };
-            let is_final = certificate.verify(chain, validators).is_ok();
-            (is_final || mutant!(RegainedWithoutQuorum)).then(|| (certificate, Bytes::clone(bytes)))
-        })
+
+    for ((round, block_or_nil), signatures) in precommits {
+        let Some(block) = block_or_nil else {
+            continue;
+        };
+        let Some(bytes) = blocks.get(&block) else {
+            continue;
+        };
+
+        let certificate = CommitCertificate {
+            epoch,
+            height,
+            round,
+            block,
+            signatures: signatures.into_iter().collect(),
+        };
+        if certificate.verify(chain, validators).is_ok() || mutant!(RegainedWithoutQuorum) {
+            return Some((certificate, Bytes::clone(bytes)));
+        }
+    }
+
+    None
 }
 
 #[cfg(test)]

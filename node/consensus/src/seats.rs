@@ -1,35 +1,47 @@
-//! Rules of the prevote for a block that changes the validators.
+//! When a validator prevotes for a block that carries a planned record, and so changes the
+//! validator set, the forks or the parameters.
 //!
-//! The authority's signature makes a planned record valid. It does not justify the change: the authority's key is
-//! online and may be stolen. A validator therefore votes for a block with such a record only if
+//! The authority's signature makes a planned record valid, but does not justify the change: the
+//! authority's key is online and may be stolen. A validator therefore votes for a block with such a
+//! record only if all of these rules hold:
 //!
-//! 1. the authority is not one that the offline keys have replaced, and
-//! 2. this release knows the fork that the record activates, if it does: so a quorum can go on from there, and
-//! 3. each node that gains a seat has accepted it, so that no seat is given to a key that does not exist, nor to a node that
-//!    could not follow the chain, and
-//! 4. its number leaves room for a recovery, should the quorum be lost while the block is locked, and
-//! 5. the offline keys, if the chain has any, approve a change of the fee recipient, the block reward or permissions, and the
-//!    first owners, who decide these from then on, and
-//! 6. one of these holds:
-//!    - nobody gains or loses a seat, and the record cancels a fork or parameters, or a member approves it, which a sealed one does (each
-//!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
-//!    - as many nodes gain a seat as lose one, and each that loses its seat is silent here, or approves;
-//!    - nobody gains a seat, and each node that loses its seat approves;
-//!    - the holders of the offline keys approve, or the owners of the seats have had to;
-//!    - the record has been known here for the chain's change delay, in which they could have replaced the authority.
+//! 1. The offline keys have not replaced the authority that signed the record.
+//! 2. If the record activates a fork, this release supports that fork. So a quorum can continue the
+//!    chain after the activation.
+//! 3. Each node that gains a seat has accepted it. So no seat goes to a key that nobody holds, or
+//!    to a node that could not follow the chain.
+//! 4. The record's number leaves room for a recovery record above it, in case the quorum is lost
+//!    while the block is locked.
+//! 5. If the chain has offline keys, their holders approve any change of the fee recipient, the
+//!    block reward or permissions. They also approve the first owners, who decide these matters
+//!    from then on.
+//! 6. At least one of these holds:
+//!    - No seat moves, and either the record cancels a scheduled fork or parameter change, or a
+//!      validator approves it, as a sealed one does. Any other record that moves no seat is
+//!      *needless*. Each record that takes force voids all pending ones, so a stream of needless
+//!      records could keep a failed validator in its seat.
+//!    - As many nodes gain a seat as lose one, and each that loses its seat approves or is
+//!      *silent*: its votes have stopped arriving at this validator, or it has equivocated.
+//!    - No node gains a seat, and each node that loses its seat approves.
+//!    - The holders of the offline keys approve, or the record needs the owners' approval and has
+//!      it.
+//!    - This validator has known the record for the chain's change delay. That gives the holders of
+//!      the offline keys time to replace the authority.
 //!
-//! So a quorum replaces a failed validator at once, because it is the quorum itself that finds the validator silent,
-//! and no signature takes a seat from a validator that votes.
+//! So a quorum replaces a failed validator at once, because the quorum itself finds that validator
+//! silent. But the authority's signature alone cannot at once take the seat of a validator that
+//! votes.
 //!
-//! On a chain with owners the record must also be valid by [their rules](axolotl_common::owners). There a vacant seat, and that
-//! of a revoked node, is as free as a silent validator's, and a record that adds a revocation or anchors an appointment is not
-//! needless.
+//! On a chain with owners, the record must also be valid by [their rules](axolotl_common::owners).
+//! There a vacant seat or that of a revoked node can be reassigned like a silent validator's, and a
+//! record that adds a revocation or anchors an appointment is not needless.
 //!
-//! A change that waited for people or for the delay was planned long ago. It waits further until its validators have a live quorum.
+//! A change that has waited for approvals or for the delay may have been planned long ago. It gets
+//! no vote until the new validator set has a live quorum.
 //!
-//! These rules are not conditions of validity. A block that a quorum supports, and a block from sync, a replay or a
-//! recovery, is never judged by them: what one validator sees must not divide the chain. A proposer offers only records
-//! for which it would vote itself.
+//! These rules are not conditions of validity, because the view of one validator must not split the
+//! chain. They never apply to a block that a quorum supports, or to a block from sync, a replay or
+//! a recovery. A proposer includes only records for which it would vote itself.
 
 mod outlook;
 
@@ -49,18 +61,19 @@ use axolotl_common::{
 pub(crate) use self::outlook::Outlook;
 use crate::mutant;
 
-/// What a genesis says about changes of the validators and forks, and which forks this release knows.
+/// The genesis's rules for planned records, and the newest fork that this release supports.
 #[derive(Clone, Debug, Default)]
 pub struct SeatRules {
     /// The keys that may sign records.
     pub authorities: Authorities,
-    /// Time for which a change must be known, unless it only replaces silent validators.
+    /// How long a validator must have known a change before it votes for it, unless rule 6 of the
+    /// [module](self) allows the change at once.
     pub change_delay: Duration,
     /// The newest fork that the genesis names.
     pub genesis_fork: Fork,
     /// The newest fork that this release can follow.
     pub newest_fork: Fork,
-    /// What bounds the parameters that a record may set.
+    /// The settings of the genesis that limit which parameters a record may set.
     pub fixed_params: FixedParams,
 }
 
@@ -80,68 +93,72 @@ impl From<&GenesisDocument> for SeatRules {
 /// Why a validator does not vote for a change of the validators now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SeatFault {
-    /// See [`SignedRecord::is_padded`].
+    /// The record carries more signatures than there can be signers. See
+    /// [`SignedRecord::is_padded`].
     #[error("it carries more signatures than there are signers")]
     Padded,
-    /// Another authority has been appointed since.
+    /// The authority that signed the record has been replaced by a later appointment.
     #[error("its authority has generation {generation}, which generation {obeyed} has replaced")]
     Replaced {
-        /// Generation of the authority that signed the record.
+        /// The generation of the authority that signed the record.
         generation: u64,
-        /// Generation of the authority that this node obeys.
+        /// The generation of the authority that this node obeys.
         obeyed: u64,
     },
-    /// Nodes of an earlier release could not verify the block, and would stop at it.
+    /// The record is signed in the short form before the chain has adopted that form. Nodes of an
+    /// earlier release could not verify the block, and would stop at it.
     #[error("it is signed in the short form, which the chain has not adopted")]
     ShortForm,
-    /// The record activates a fork that this release does not know.
+    /// The record activates a fork that this release does not support.
     #[error("it activates {fork}, and this release supports forks up to {newest}")]
     UnknownFork {
-        /// The fork.
+        /// The fork that the record activates.
         fork: Fork,
-        /// The newest one that this release knows.
+        /// The newest fork that this release supports.
         newest: Fork,
     },
     /// A node that would gain a seat has not accepted it.
     #[error("{0} has not agreed to join the validator set")]
     NotAccepted(NodeId),
-    /// Too few owners have approved.
+    /// Too few owners have approved the record.
     #[error(transparent)]
     Owners(#[from] OwnerFault),
-    /// A later proposal, or a withdrawal, waits here.
+    /// A later proposal, or a withdrawal of this one, is pending on this node.
     #[error("it was withdrawn or replaced")]
     Withdrawn,
     /// The record would replace administrators who have not agreed to that.
     #[error("{}", ParamsFault::NotOptedIn)]
     NotOptedIn,
-    /// The chain would halt under the new validators.
+    /// Too few of the new validators are live, so the chain would halt.
     #[error("only {live} of its {n} validators are up and synced, and their quorum is {quorum}")]
     NoQuorum {
-        /// New validators that would vote.
+        /// How many of the new validators can be expected to vote.
         live: usize,
-        /// New validators.
+        /// The size of the new validator set.
         n: usize,
-        /// Their quorum.
+        /// The quorum of the new validator set.
         quorum: usize,
     },
-    /// The record has the highest number that is allowed.
+    /// The record has the highest number that is allowed, so no recovery record could follow it.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
-    /// The record decides who gets ether, who may transact or who owns the seats, and the offline keys have not approved it.
+    /// The record decides who gets ether, who may transact or who owns the seats, and the holders
+    /// of the offline keys have not approved it.
     #[error(
         "it changes the fee recipient, the block reward or permissions, or names the first owners, which the offline keys must approve"
     )]
     NotApproved,
-    /// A node that votes would lose its seat, or the number of validators would change, and too little time has passed.
+    /// The record must wait for the change delay, which has not passed yet. For example, it takes
+    /// the seat of a validator that votes, or changes the number of validators.
     #[error("it does more than replace unresponsive validators, so voting on it starts in {} s", .left.as_secs())]
     Early {
-        /// Time until this validator votes for the change.
+        /// The time until this validator votes for the change.
         left: Duration,
     },
 }
 
 impl SeatFault {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Padded => "padded",
@@ -160,15 +177,16 @@ impl SeatFault {
     }
 }
 
-/// What a validator knows when it judges a change.
+/// What a validator knows when it decides whether to vote for a planned record.
 pub(crate) struct SeatView<'a> {
     pub(crate) chain: &'a ChainRef,
     pub(crate) rules: &'a SeatRules,
-    /// Generation of the authority that this node obeys.
+    /// The generation of the authority that this node obeys.
     pub(crate) generation: u64,
-    /// Validators of the next block.
+    /// The validators of the next block, whose epoch the record would end.
     pub(crate) validators: &'a ValidatorSet,
-    /// Whether this node has received nothing of a validator for so long that another one may take its seat.
+    /// Returns whether another node may take a validator's seat at once, because the validator's
+    /// votes have stopped arriving or it has equivocated.
     pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
     /// See [`Outlook::is_live`].
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
@@ -179,13 +197,74 @@ pub(crate) struct SeatView<'a> {
 }
 
 impl SeatView<'_> {
-    /// Judges a planned record that has been known here for `known`.
-    pub(crate) fn judge(&self, signed: &SignedRecord, known: Duration) -> Result<(), SeatFault> {
+    /// Checks whether this node votes for a planned record that it first received `known_for` ago.
+    /// The rules are those of the [module](self).
+    pub(crate) fn judge(
+        &self,
+        signed: &SignedRecord,
+        known_for: Duration,
+    ) -> Result<(), SeatFault> {
+        // Refuse a padded record first, because each of its approvals could cost a signature check.
         if signed.is_padded() {
             return Err(SeatFault::Padded);
         }
+
+        self.check_authority(signed)?;
+        self.check_fork_is_supported(signed)?;
+
+        // This is what every approval of the record signs.
+        let decision = Decision::Record {
+            hash: signed.record.hash(self.chain),
+        };
+        self.check_new_seats_are_accepted(signed, &decision)?;
+
+        // If the quorum is lost while the block is locked, a recovery adopts the block, and its
+        // record needs a number above this one.
+        if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
+            return Err(SeatFault::LastNumber);
+        }
+
+        if self.fixed_administrators && replaces_administrators(signed) {
+            return Err(SeatFault::NotOptedIn);
+        }
+
+        // A record that needs the owners' approval and has it waits for nothing else but a live
+        // quorum. The approval of a chain's first owners does not count for this, because a thief
+        // of the authority's key could name its own keys as the owners.
+        check_consent(self.chain, self.validators, signed)?;
+        let has_owners = self.validators.ownership().is_some();
+        if has_owners && deciders(self.validators, &signed.record).is_some() {
+            return self.check_live_quorum(&signed.record.members);
+        }
+
+        // Waiting never justifies a change that decides over money, permissions or ownership.
+        if self.needs_offline_approval(signed)
+            && !self.has_offline_approval(signed, &decision)
+            && !mutant!(WaitingApprovesParams)
+        {
+            return Err(SeatFault::NotApproved);
+        }
+
+        let is_immediate = self.is_immediate(signed, &decision) || mutant!(ChangeDelayIgnored);
+        if is_immediate || self.rules.change_delay.is_zero() {
+            return Ok(());
+        }
+
+        // Any other change waits for the change delay, unless the offline keys approve it.
+        let time_left = self.rules.change_delay.saturating_sub(known_for);
+        if time_left.is_zero() || self.has_offline_approval(signed, &decision) {
+            self.check_live_quorum(&signed.record.members)
+        } else {
+            Err(SeatFault::Early { left: time_left })
+        }
+    }
+
+    /// Checks that the record's authority has not been replaced, and has signed in a form that
+    /// every node of the chain can verify.
+    fn check_authority(&self, signed: &SignedRecord) -> Result<(), SeatFault> {
         let authorities = &self.rules.authorities;
         let signer = authorities.signer(self.chain, self.validators.ownership(), signed);
+
         let generation = signer.map_or(0, |authority| authority.generation);
         if generation < self.generation && !mutant!(ReplacedObeyed) {
             return Err(SeatFault::Replaced {
@@ -193,134 +272,220 @@ impl SeatView<'_> {
                 obeyed: self.generation,
             });
         }
-        let is_short =
+
+        // Earlier releases cannot verify a signature in the short form. It is allowed only once the
+        // chain has adopted it, and in the record that adopts it.
+        let allows_short_form = self.short_signatures || signed.record.adopts_short_form();
+        let used_short_form =
             |authority: Authority| signed.form(self.chain, &authority.key) == Some(Form::Short);
-        if !self.short_signatures
-            && !signed.record.adopts_short_form()
-            && signer.is_some_and(is_short)
-            && !mutant!(ShortFormUnadopted)
+        if !allows_short_form && signer.is_some_and(used_short_form) && !mutant!(ShortFormUnadopted)
         {
             return Err(SeatFault::ShortForm);
         }
-        let activated = match signed.record.kind {
-            RecordKind::Fork(change) => change.fork(),
-            _ => None,
-        };
+
+        Ok(())
+    }
+
+    /// Checks that this release supports the fork that the record activates, if it activates one.
+    fn check_fork_is_supported(&self, signed: &SignedRecord) -> Result<(), SeatFault> {
         let newest = self.rules.newest_fork;
-        if let Some(fork) = activated.filter(|fork| *fork > newest)
+        if let Some(fork) = activated_fork(signed)
+            && fork > newest
             && !mutant!(UnknownForkActivated)
         {
             return Err(SeatFault::UnknownFork { fork, newest });
         }
-        let decision = Decision::Record {
-            hash: signed.record.hash(self.chain),
-        };
-        let approves = |member: &&Member| {
-            let mut approvals = signed.approvals.iter();
-            approvals.any(|a| a.key == member.public_key && a.verify(self.chain, &decision))
-        };
-        let (old, new) = (self.validators.members(), &signed.record.members);
-        let gains = || new.iter().filter(|member| !holds_seat(old, member));
-        let loses = || old.iter().filter(|member| !holds_seat(new, member));
-        let ownership = signed.record.ownership.as_deref();
-        let is_placeholder = |member: &Member| {
-            let mut seats = new
-                .iter()
-                .zip(ownership.iter().flat_map(|owned| &owned.seats));
-            seats.any(|(holder, seat)| holder == member && seat.tenure == Tenure::Vacant)
-        };
-        let stranger = gains().find(|member| !approves(member) && !is_placeholder(member));
-        if let Some(member) = stranger.filter(|_| !mutant!(SeatNotAccepted)) {
-            return Err(SeatFault::NotAccepted(member.node_id.clone()));
-        }
-        if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
-            return Err(SeatFault::LastNumber);
-        }
-        let params = signed.record.kind.params();
-        let request = params.and_then(ParamsChange::request);
-        if self.fixed_administrators
-            && request.is_some_and(|request| request.values.administrators.is_some())
-        {
-            return Err(SeatFault::NotOptedIn);
-        }
-        check_consent(self.chain, self.validators, signed)?;
-        // The first owners' approval does not count here: a thief would name his own keys.
-        let in_force = self.validators.ownership();
-        if in_force.is_some() && deciders(self.validators, &signed.record).is_some() {
-            return self.check_quorum(new);
-        }
-        let is_free = |member: &&Member| {
-            let key = &member.public_key;
-            approves(member)
-                || (self.is_silent)(key)
-                || self.validators.is_vacant(key)
-                || self.validators.is_revoked(key)
-        };
-        let adds_owners = in_force.is_none() && ownership.is_some();
-        let revokes = in_force
-            .zip(ownership)
-            .is_some_and(|(old, new)| new.revocations() > old.revocations());
-        let change = MovedSeats {
-            gained: gains().count(),
-            lost: loses().count(),
-            approving: loses().filter(&approves).count(),
-            free: loses().filter(&is_free).count(),
-        };
-        let approvals = &signed.approvals;
-        let is_approved = || {
-            let offline = authorities.approve(self.chain, &decision, approvals);
-            offline == Some(true)
-        };
 
-        if (adds_owners || params.is_some_and(ParamsChange::needs_approval))
-            && authorities.offline.is_some()
-            && !is_approved()
-            && !mutant!(WaitingApprovesParams)
-        {
-            return Err(SeatFault::NotApproved);
-        }
-        let changes_rules =
-            activated.is_some() || params.is_some_and(|change| *change != ParamsChange::Cancel);
-        let left = self.rules.change_delay.saturating_sub(known);
-        let is_needless = signed.record.kind == RecordKind::Planned
-            && change.gained + change.lost == 0
-            && !revokes
-            && signed.record.charter() == self.validators.charter()
-            && !old.iter().any(|member| approves(&member))
-            && !mutant!(RenumberedAtOnce);
-        let is_immediate =
-            (!changes_rules && !adds_owners && !is_needless && change.is_immediate())
-                || mutant!(ChangeDelayIgnored);
-        if is_immediate || self.rules.change_delay.is_zero() {
-            return Ok(());
-        }
-        if left.is_zero() || is_approved() {
-            return self.check_quorum(new);
-        }
-        Err(SeatFault::Early { left })
+        Ok(())
     }
 
-    fn check_quorum(&self, members: &[Member]) -> Result<(), SeatFault> {
-        let live = members
+    /// Checks that every node that gains a seat has approved the record.
+    fn check_new_seats_are_accepted(
+        &self,
+        signed: &SignedRecord,
+        decision: &Decision,
+    ) -> Result<(), SeatFault> {
+        // A vacant seat is held by a placeholder, so there is no node that could accept it.
+        let unconfirmed =
+            members_not_in(&signed.record.members, self.validators.members()).find(|member| {
+                !self.has_approved(member, signed, decision) && !is_placeholder(member, signed)
+            });
+
+        if let Some(member) = unconfirmed
+            && !mutant!(SeatNotAccepted)
+        {
+            return Err(SeatFault::NotAccepted(member.node_id.clone()));
+        }
+
+        Ok(())
+    }
+
+    /// Returns whether the record carries a valid approval of this member.
+    fn has_approved(&self, member: &Member, signed: &SignedRecord, decision: &Decision) -> bool {
+        signed.approvals.iter().any(|approval| {
+            approval.key == member.public_key && approval.verify(self.chain, decision)
+        })
+    }
+
+    /// Returns whether the chain has offline keys, and the record changes something that only their
+    /// holders can allow (rule 5).
+    fn needs_offline_approval(&self, signed: &SignedRecord) -> bool {
+        let params_change = signed.record.kind.params();
+        let changes_money_or_permissions = params_change.is_some_and(ParamsChange::needs_approval);
+
+        self.rules.authorities.offline.is_some()
+            && (changes_money_or_permissions || self.names_first_owners(signed))
+    }
+
+    /// Returns whether the chain has offline keys, and enough of their holders approve the record.
+    fn has_offline_approval(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+        let authorities = &self.rules.authorities;
+        authorities.approve(self.chain, decision, &signed.approvals) == Some(true)
+    }
+
+    fn names_first_owners(&self, signed: &SignedRecord) -> bool {
+        self.validators.ownership().is_none() && signed.record.ownership.is_some()
+    }
+
+    /// Returns whether the record needs neither the change delay nor the approval of the offline
+    /// keys (the first three cases of rule 6).
+    fn is_immediate(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+        // A change of the chain's rules or owners always waits. Cancelling a scheduled fork or
+        // parameter change does not, so that a mistake can be stopped in time.
+        let params_change = signed.record.kind.params();
+        let changes_params = params_change.is_some_and(|change| *change != ParamsChange::Cancel);
+        if activated_fork(signed).is_some() || changes_params || self.names_first_owners(signed) {
+            return false;
+        }
+
+        let moved_seats = self.moved_seats(signed, decision);
+        let moves_no_seat = moved_seats.gained + moved_seats.lost == 0;
+        if moves_no_seat && self.is_needless(signed, decision) && !mutant!(RenumberedAtOnce) {
+            return false;
+        }
+
+        moved_seats.is_immediate()
+    }
+
+    /// Counts the nodes that gain or lose a seat by the record.
+    fn moved_seats(&self, signed: &SignedRecord, decision: &Decision) -> MovedSeats {
+        let old_members = self.validators.members();
+        let new_members = &signed.record.members;
+        let mut moved_seats = MovedSeats {
+            gained: members_not_in(new_members, old_members).count(),
+            lost: 0,
+            approving: 0,
+            free: 0,
+        };
+
+        for leaving in members_not_in(old_members, new_members) {
+            let key = &leaving.public_key;
+            let has_approved = self.has_approved(leaving, signed, decision);
+            let may_be_replaced_at_once = has_approved
+                || (self.is_silent)(key)
+                || self.validators.is_vacant(key)
+                || self.validators.is_revoked(key);
+
+            moved_seats.lost += 1;
+            moved_seats.approving += usize::from(has_approved);
+            moved_seats.free += usize::from(may_be_replaced_at_once);
+        }
+
+        moved_seats
+    }
+
+    /// Returns whether a record that moves no seat would only start a new epoch that no validator
+    /// has asked for. Such a record would void all pending ones for nothing.
+    fn is_needless(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+        let record = &signed.record;
+        let revokes_node = match (self.validators.ownership(), record.ownership.as_deref()) {
+            (Some(old), Some(new)) => new.revocations() > old.revocations(),
+            _ => false,
+        };
+        let has_other_effect = record.kind != RecordKind::Planned
+            || revokes_node
+            || record.charter() != self.validators.charter();
+        if has_other_effect {
+            return false;
+        }
+
+        // A sealed validator needs a new epoch to vote again, and asks for it by approving.
+        let is_requested_by_validator = self
+            .validators
+            .members()
+            .iter()
+            .any(|member| self.has_approved(member, signed, decision));
+        !is_requested_by_validator
+    }
+
+    /// Checks that enough of the new validators are live to form their quorum. Otherwise the chain
+    /// would halt as soon as the record took force.
+    fn check_live_quorum(&self, new_members: &[Member]) -> Result<(), SeatFault> {
+        let live = new_members
             .iter()
             .filter(|member| (self.is_live)(&member.public_key))
             .count();
-        let (n, quorum) = (members.len(), self.validators.rule().quorum(members.len()));
-        // Validators that stay the same prove their quorum by deciding the block.
-        if live >= quorum || members == self.validators.members() || mutant!(DeadSetApproved) {
+        let quorum = self.validators.rule().quorum(new_members.len());
+
+        // An unchanged validator set proves that it has a quorum by deciding this very block.
+        let is_unchanged = new_members == self.validators.members();
+        if live >= quorum || is_unchanged || mutant!(DeadSetApproved) {
             return Ok(());
         }
-        Err(SeatFault::NoQuorum { live, n, quorum })
+
+        Err(SeatFault::NoQuorum {
+            live,
+            n: new_members.len(),
+            quorum,
+        })
     }
 }
 
-/// Returns whether a list has this node: a key with another volume is another node, because it does not know what the
-/// first one signed.
-fn holds_seat(members: &[Member], node: &Member) -> bool {
-    let same = |member: &Member| {
-        (member.public_key, member.volume_id) == (node.public_key, node.volume_id)
+/// Returns the fork that the record activates, if it activates one.
+fn activated_fork(signed: &SignedRecord) -> Option<Fork> {
+    match signed.record.kind {
+        RecordKind::Fork(change) => change.fork(),
+        _ => None,
+    }
+}
+
+/// Returns whether the record sets the administrators of the chain's permissions.
+fn replaces_administrators(signed: &SignedRecord) -> bool {
+    let request = signed.record.kind.params().and_then(ParamsChange::request);
+    request.is_some_and(|request| request.values.administrators.is_some())
+}
+
+/// Returns whether this member of the record only stands in for an owner's vacant seat.
+fn is_placeholder(member: &Member, signed: &SignedRecord) -> bool {
+    let Some(ownership) = signed.record.ownership.as_deref() else {
+        return false;
     };
-    members.iter().any(same)
+
+    // The seats are listed in the same order as the members that hold them.
+    signed
+        .record
+        .members
+        .iter()
+        .zip(&ownership.seats)
+        .any(|(holder, seat)| holder == member && seat.tenure == Tenure::Vacant)
+}
+
+/// Returns those of `members` that have no seat among `others`.
+fn members_not_in<'a>(
+    members: &'a [Member],
+    others: &'a [Member],
+) -> impl Iterator<Item = &'a Member> {
+    members
+        .iter()
+        .filter(move |member| !holds_seat(others, member))
+}
+
+/// Returns whether `node` is among `members`. The same key on another volume counts as another
+/// node, because it does not know what the key signed on the first volume.
+fn holds_seat(members: &[Member], node: &Member) -> bool {
+    members
+        .iter()
+        .any(|member| member.public_key == node.public_key && member.volume_id == node.volume_id)
 }
 
 #[cfg(test)]

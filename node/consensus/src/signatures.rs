@@ -1,7 +1,11 @@
-//! Signing and verifying.
+//! Signs this node's votes and proposals, and verifies those of others.
 //!
-//! [`SigningGuard`] is a second line of defence behind the core: whatever the core asks for, this key never signs two
-//! different statements for one place in the protocol, and nothing new below the highest place at which it has signed.
+//! A *statement* is a proposal, a prevote or a precommit. Its *position* is its epoch, height,
+//! round and kind.
+//!
+//! The [`Signer`] and its [`SigningGuard`] are a second line of defence against double signing.
+//! Whatever the consensus core asks for, the key never signs two different statements for one
+//! position, and signs nothing new at or below the highest position at which it has signed.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +19,20 @@ use crate::{
     mutant,
 };
 
-/// Rounds of one height for which own statements are remembered; for older rounds nothing is signed.
+/// For how many rounds of one height the guard remembers this node's statements. Nothing is signed
+/// for a round that it has forgotten.
 const MAX_GUARDED_ROUNDS: usize = 1_024;
 
-/// Places in which a validator makes one statement per round.
+/// The kinds of statement, in the order in which a round produces them. A validator signs at most
+/// one of each kind in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum StatementKind {
     Proposal,
     Prevote,
     Precommit,
 }
 
-impl From<VoteKind> for Place {
+impl From<VoteKind> for StatementKind {
     fn from(kind: VoteKind) -> Self {
         match kind {
             VoteKind::Prevote => Self::Prevote,
@@ -35,196 +41,242 @@ impl From<VoteKind> for Place {
     }
 }
 
-/// Orders the statements of one key.
-type Position = (Epoch, Height, Round, Place);
-
-fn of_vote(vote: &Vote) -> Position {
-    (vote.epoch, vote.height, vote.round, vote.kind.into())
+/// The position of a statement. The order of the fields makes the derived ordering the one in which
+/// a correct validator signs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SigningPosition {
+    epoch: Epoch,
+    height: Height,
+    round: Round,
+    kind: StatementKind,
 }
 
-fn of_proposal(proposal: &Proposal) -> Position {
-    (
-        proposal.epoch,
-        proposal.height,
-        proposal.round,
-        Place::Proposal,
-    )
+impl SigningPosition {
+    fn of_vote(vote: &Vote) -> Self {
+        Self {
+            epoch: vote.epoch,
+            height: vote.height,
+            round: vote.round,
+            kind: vote.kind.into(),
+        }
+    }
+
+    fn of_proposal(proposal: &Proposal) -> Self {
+        Self::of_proposal_in(proposal.epoch, proposal.height, proposal.round)
+    }
+
+    fn of_proposal_in(epoch: Epoch, height: Height, round: Round) -> Self {
+        Self {
+            epoch,
+            height,
+            round,
+            kind: StatementKind::Proposal,
+        }
+    }
 }
 
-/// Statements that this node has signed at the present height and epoch.
+/// The statements that this node has signed at the current height and epoch.
 #[derive(Debug, Default)]
 struct SigningGuard {
-    rounds: BTreeMap<Round, BTreeMap<Place, Hash>>,
+    /// The SHA-256 digest of each signed message, by round and kind.
+    rounds: BTreeMap<Round, BTreeMap<StatementKind, Hash>>,
 }
 
 impl SigningGuard {
-    /// Records a statement; returns `false` when it contradicts an earlier one.
-    fn admit(&mut self, round: Round, place: Place, message: &[u8]) -> bool {
-        let lowest = self.rounds.first_key_value().map(|(round, _)| *round);
-        if self.rounds.len() >= MAX_GUARDED_ROUNDS && lowest.is_some_and(|lowest| round < lowest) {
+    /// Records a statement. Returns `false` if it contradicts an earlier one, or if its round is so
+    /// old that the guard cannot know.
+    fn admit(&mut self, round: Round, kind: StatementKind, message: &[u8]) -> bool {
+        let is_full = self.rounds.len() >= MAX_GUARDED_ROUNDS;
+        let lowest_round = self.rounds.first_key_value().map(|(round, _)| *round);
+        if is_full && lowest_round.is_some_and(|lowest| round < lowest) {
             return false;
         }
+
+        // The first statement of a kind in a round stays. Only the same message is admitted again.
         let digest = Hash::sha256(message);
-        let places = self.rounds.entry(round).or_default();
-        let good = *places.entry(place).or_insert(digest) == digest;
+        let digests_of_round = self.rounds.entry(round).or_default();
+        let first_digest = *digests_of_round.entry(kind).or_insert(digest);
+
         if self.rounds.len() > MAX_GUARDED_ROUNDS {
             self.rounds.pop_first();
         }
-        good
+
+        first_digest == digest
     }
 
-    fn has(&self, round: Round, place: Place) -> bool {
-        self.rounds
-            .get(&round)
-            .is_some_and(|places| places.contains_key(&place))
-    }
-
-    fn knows(&self, round: Round, place: Place, message: &[u8]) -> bool {
-        self.rounds
-            .get(&round)
-            .and_then(|places| places.get(&place))
-            .is_some_and(|digest| *digest == Hash::sha256(message))
+    /// Returns the digest of the statement that this node has signed for this round and kind.
+    fn signed_digest(&self, round: Round, kind: StatementKind) -> Option<&Hash> {
+        self.rounds.get(&round)?.get(&kind)
     }
 }
 
-/// A statement with which this node would contradict itself.
+/// The error for a statement that would contradict one that this node has already signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("would sign a second {what} at height {height}, round {round}")]
 pub struct Contradiction {
+    /// Either "proposal" or "vote".
     what: &'static str,
     height: u64,
     round: Round,
 }
 
-/// The key of this node, and what it has signed.
+/// This node's key, together with the record of what it has signed.
 #[derive(Debug)]
 pub(crate) struct Signer {
     chain: ChainRef,
     key: KeyPair,
     me: PublicKey,
     guard: SigningGuard,
-    /// The highest statement of this key, in this process or in its log.
-    highest: Option<Position>,
+    /// The highest position at which this key has signed, in this process or according to the log.
+    highest: Option<SigningPosition>,
 }
 
 impl Signer {
     pub(crate) fn new(chain: ChainRef, key: KeyPair) -> Self {
-        let me = key.public();
+        let public_key = key.public();
         Self {
             chain,
             key,
-            me,
+            me: public_key,
             guard: SigningGuard::default(),
             highest: None,
         }
     }
 
+    /// Returns this node's public key.
     pub(crate) fn me(&self) -> PublicKey {
         self.me
     }
 
-    /// Drops the statements of the previous height.
+    /// Forgets the statements of the previous height. The highest signed position is kept, so that
+    /// nothing more can be signed below it.
     pub(crate) fn next_height(&mut self) {
         self.guard = SigningGuard::default();
     }
 
-    /// Records a statement of this node from the log.
+    /// Records one of this node's votes while the log of the current height is replayed. Returns
+    /// `false` if the guard refuses it, which means that the log contradicts itself.
     pub(crate) fn restore_vote(&mut self, vote: &Vote) -> bool {
         let message = vote.sign_bytes(&self.chain);
         self.guard.admit(vote.round, vote.kind.into(), &message)
     }
 
-    /// Records a statement of this node from the log.
+    /// Records one of this node's proposals, as [`Self::restore_vote`] does a vote.
     pub(crate) fn restore_proposal(&mut self, proposal: &Proposal) -> bool {
         let message = proposal.sign_bytes(&self.chain);
-        self.guard.admit(proposal.round, Place::Proposal, &message)
+        self.guard
+            .admit(proposal.round, StatementKind::Proposal, &message)
     }
 
-    /// Returns whether this node knows that it signed this vote.
+    /// Returns whether this node remembers signing exactly this vote at the current height.
     pub(crate) fn signed_vote(&self, vote: &Vote) -> bool {
         let message = vote.sign_bytes(&self.chain);
-        self.guard.knows(vote.round, vote.kind.into(), &message)
+        self.guard
+            .signed_digest(vote.round, vote.kind.into())
+            .is_some_and(|digest| *digest == Hash::sha256(&message))
     }
 
-    /// Notes an entry of the log, of any height.
+    /// Raises the highest signed position to that of a log entry, if this node signed the entry.
+    /// The entry may be of any height.
     pub(crate) fn note_logged(&mut self, entry: &LogEntry) {
         let position = match entry {
-            LogEntry::Vote(signed) if signed.vote.validator == self.me => of_vote(&signed.vote),
+            LogEntry::Vote(signed) if signed.vote.validator == self.me => {
+                SigningPosition::of_vote(&signed.vote)
+            }
             LogEntry::Proposal(signed) if signed.proposal.proposer == self.me => {
-                of_proposal(&signed.proposal)
+                SigningPosition::of_proposal(&signed.proposal)
             }
             _ => return,
         };
+        self.raise_highest_signed(position);
+    }
+
+    /// Refuses any new proposal in round 0 of this height, as if the key had already signed one.
+    /// A damaged log may have lost such a proposal, and the amnesia check finds only lost votes.
+    pub(crate) fn forgo_first_proposal(&mut self, (epoch, height): (Epoch, Height)) {
+        self.raise_highest_signed(SigningPosition::of_proposal_in(epoch, height, Round(0)));
+    }
+
+    fn raise_highest_signed(&mut self, position: SigningPosition) {
         self.highest = self.highest.max(Some(position));
     }
 
-    /// Assumes that this key has proposed in the first round of a height.
-    pub(crate) fn forgo_first_proposal(&mut self, (epoch, height): (Epoch, Height)) {
-        self.highest = self
-            .highest
-            .max(Some((epoch, height, Round(0), Place::Proposal)));
-    }
-
-    /// Whether a proposal for this round would be refused.
+    /// Returns whether it is too late to sign a proposal for this round.
     pub(crate) fn is_late_to_propose(&self, epoch: Epoch, height: Height, round: Round) -> bool {
-        self.is_late((epoch, height, round, Place::Proposal))
+        self.is_too_late(SigningPosition::of_proposal_in(epoch, height, round))
     }
 
-    fn is_late(&self, position @ (.., round, place): Position) -> bool {
-        Some(position) <= self.highest && !self.guard.has(round, place) && !mutant!(SignedBelowLog)
+    /// Returns whether the key has already reached this position, and the guard has no statement
+    /// there with which to compare a new one. Signing could then contradict a forgotten statement.
+    fn is_too_late(&self, position: SigningPosition) -> bool {
+        let is_above_all_signed = Some(position) > self.highest;
+        if is_above_all_signed || mutant!(SignedBelowLog) {
+            return false;
+        }
+
+        self.guard
+            .signed_digest(position.round, position.kind)
+            .is_none()
     }
 
-    /// The only place that signs. Returns `None` for a statement that comes too late.
+    /// Signs a statement, or returns `None` if it is too late for its position. Every vote and
+    /// proposal is signed here, so that none bypasses the guard.
     fn sign(
         &mut self,
-        position: Position,
+        position: SigningPosition,
         message: &[u8],
     ) -> Result<Option<Signature>, Contradiction> {
-        let (_, height, round, place) = position;
-        if self.is_late(position) {
+        if self.is_too_late(position) {
             return Ok(None);
         }
-        if !self.guard.admit(round, place, message) {
-            let what = if place == Place::Proposal {
-                "proposal"
-            } else {
-                "vote"
+
+        if !self.guard.admit(position.round, position.kind, message) {
+            let statement_name = match position.kind {
+                StatementKind::Proposal => "proposal",
+                StatementKind::Prevote | StatementKind::Precommit => "vote",
             };
             return Err(Contradiction {
-                what,
-                height: height.0,
-                round,
+                what: statement_name,
+                height: position.height.0,
+                round: position.round,
             });
         }
-        self.highest = self.highest.max(Some(position));
+
+        self.raise_highest_signed(position);
         Ok(Some(self.key.sign(message)))
     }
 
+    /// Signs a vote, or returns `None` if it is too late for its position.
     pub(crate) fn sign_vote(&mut self, vote: Vote) -> Result<Option<SignedVote>, Contradiction> {
-        let signature = self.sign(of_vote(&vote), &vote.sign_bytes(&self.chain))?;
+        let message = vote.sign_bytes(&self.chain);
+        let signature = self.sign(SigningPosition::of_vote(&vote), &message)?;
         Ok(signature.map(|signature| SignedVote { vote, signature }))
     }
 
+    /// Signs a proposal, or returns `None` if it is too late for its position.
     pub(crate) fn sign_proposal(
         &mut self,
         proposal: Proposal,
     ) -> Result<Option<SignedProposal>, Contradiction> {
-        let signature = self.sign(of_proposal(&proposal), &proposal.sign_bytes(&self.chain))?;
+        let message = proposal.sign_bytes(&self.chain);
+        let signature = self.sign(SigningPosition::of_proposal(&proposal), &message)?;
         Ok(signature.map(|signature| SignedProposal {
             proposal,
             signature,
         }))
     }
 
-    pub(crate) fn verify_vote(&self, vote: &SignedVote) -> bool {
-        let message = vote.vote.sign_bytes(&self.chain);
-        vote.vote.validator.verify(&message, &vote.signature)
+    /// Returns whether the vote is signed by the key that it names. Does not check membership.
+    pub(crate) fn verify_vote(&self, signed: &SignedVote) -> bool {
+        let message = signed.vote.sign_bytes(&self.chain);
+        signed.vote.validator.verify(&message, &signed.signature)
     }
 
-    pub(crate) fn verify_proposal(&self, proposal: &SignedProposal) -> bool {
-        let message = proposal.proposal.sign_bytes(&self.chain);
-        let proposer = &proposal.proposal.proposer;
-        proposer.verify(&message, &proposal.signature)
+    /// Returns whether the proposal is signed by the key that it names. Does not check that this
+    /// key is the round's proposer.
+    pub(crate) fn verify_proposal(&self, signed: &SignedProposal) -> bool {
+        let message = signed.proposal.sign_bytes(&self.chain);
+        signed.proposal.proposer.verify(&message, &signed.signature)
     }
 }
 
@@ -245,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_signed_twice_differently() {
+    fn a_conflicting_second_vote_in_one_round_is_refused() {
         let mut signer = Signer::new(chain(), key(1));
         let (a, b) = (Some(Hash([1; 32])), Some(Hash([2; 32])));
         let first = signer.sign_vote(vote(0, a)).unwrap();
@@ -267,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guard_is_bounded() {
+    fn the_guard_forgets_its_oldest_rounds_and_nothing_is_signed_for_them() {
         let mut signer = Signer::new(chain(), key(1));
         for round in 0..2 * u32::try_from(MAX_GUARDED_ROUNDS).unwrap() {
             assert!(signer.sign_vote(vote(round, None)).unwrap().is_some());
@@ -281,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_new_is_signed_at_or_below_the_log() {
+    fn no_new_vote_is_signed_at_or_below_the_highest_logged_vote() {
         let logged = Signer::new(chain(), key(1))
             .sign_vote(vote(2, None))
             .unwrap()

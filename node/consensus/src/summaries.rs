@@ -1,4 +1,4 @@
-//! Summaries of encoded blocks.
+//! A cache for the [`BlockSummary`] of the most recently read block.
 
 #[cfg(test)]
 mod tests;
@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::input::BlockSummary;
 
-/// Reads summaries, and remembers the newest one with its block.
+/// Reads the summaries of encoded blocks, and caches the newest one.
 ///
-/// A summary hashes every transaction of the block, and a proposal is classified when it arrives, when it is used, and
-/// before its block is executed.
+/// Reading a summary hashes every transaction of the block. The driver needs the same summary three
+/// times: when a proposal arrives, when it is processed, and before its block is executed.
 #[derive(Debug)]
 pub(crate) struct Summaries {
     read: fn(&[u8]) -> Option<BlockSummary>,
@@ -18,23 +18,29 @@ pub(crate) struct Summaries {
 }
 
 impl Summaries {
-    /// Creates a reader with the function of the configuration.
-    pub(crate) fn new(read: fn(&[u8]) -> Option<BlockSummary>) -> Self {
-        Self { read, newest: None }
+    /// Creates an empty cache that reads blocks with `read_summary`.
+    pub(crate) fn new(read_summary: fn(&[u8]) -> Option<BlockSummary>) -> Self {
+        Self {
+            read: read_summary,
+            newest: None,
+        }
     }
 
-    /// Returns the summary of an encoded block, if that takes no hashing.
+    /// Returns the summary of an encoded block, if it is cached.
     pub(crate) fn cached(&self, block: &Bytes) -> Option<BlockSummary> {
-        // The bytes are compared, not the hash: a summary also says that the header commits to these transactions.
-        let (known, summary) = self.newest.as_ref()?;
-        (known == block).then_some(*summary)
+        let (cached_block, summary) = self.newest.as_ref()?;
+
+        // Compare all bytes, not only the header's hash. A summary also confirms that the header
+        // commits to the transactions, and a peer may send the same header with other transactions.
+        (cached_block == block).then_some(*summary)
     }
 
-    /// Returns the summary of an encoded block; `None` when the bytes are no block.
+    /// Returns the summary of an encoded block, or `None` if the bytes are not a block.
     pub(crate) fn of(&mut self, block: &Bytes) -> Option<BlockSummary> {
         if let Some(summary) = self.cached(block) {
             return Some(summary);
         }
+
         let summary = (self.read)(block)?;
         self.newest = Some((block.clone(), summary));
         Some(summary)

@@ -1,5 +1,12 @@
-//! A validator: the driver that decides blocks, the agent that follows the registry, the planned records that
-//! wait for a block, and the heartbeats between blocks. Pure: inputs come in, effects come out in order.
+//! A validator, as one pure state machine: inputs come in, and effects come out in order.
+//!
+//! It combines four parts: the driver, which decides blocks; the agent, which follows the registry;
+//! the pending records, which wait for a block to carry them; and the heartbeats that validators
+//! exchange between blocks.
+//!
+//! It also applies the rules of [`seats`](crate::seats) to the driver: it chooses the record for
+//! each block that this node proposes, and withholds the prevote from a block whose record is not
+//! justified.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,106 +27,122 @@ use crate::{
     seats::{Outlook, SeatFault, SeatView},
 };
 
-/// A record is offered again after at most this many heights, as a power of two.
-const MAX_REST: u32 = 10;
+/// The back-off after a record was proposed in vain is at most two to this power, in heights.
+const MAX_BACKOFF_EXPONENT: u32 = 10;
 
-/// See the [module](self).
+/// The consensus state machine of one node. See the [module](self).
 pub struct Validator {
     driver: Driver,
     agent: Agent,
     pending: PendingRecords,
+    /// What the agent's last input said about the chain and the peers.
     outlook: Outlook,
-    offers: Offers,
+    offers: RecordBackoff,
+    /// `None` while the chain's timing needs no heartbeats.
     heartbeats: Option<Heartbeats>,
-    /// Length of the veto unless exits are proven.
+    /// How long the veto against a seal lasts, unless heartbeats prove that the missing validators
+    /// have exited.
     full_veto: Duration,
 }
 
-/// Records that this node put into its own blocks.
+/// Exponential back-off for putting pending records into this node's blocks. A record that the
+/// other validators refuse costs a round each time that it is proposed.
 #[derive(Debug, Default)]
-struct Offers {
-    /// Height and epoch of the last one.
+struct RecordBackoff {
+    /// The height at which this node last proposed a record, and that record's epoch.
     last: Option<(Height, Epoch)>,
-    /// How many in a row were not decided.
+    /// How many times in a row a proposed record was not finalised, up to `MAX_BACKOFF_EXPONENT`.
     failures: u32,
-    /// Nothing is offered below this height.
+    /// This node proposes no record at all below this height.
     rest_until: Height,
 }
 
 impl Validator {
     /// Creates a validator that waits for its first height; see [`Self::replay`].
-    pub fn new(config: Config, agent: AgentConfig) -> Self {
+    pub fn new(config: Config, agent_config: AgentConfig) -> Self {
         Self {
-            agent: Agent::new(agent, config.chain),
+            agent: Agent::new(agent_config, config.chain),
             heartbeats: Heartbeats::new(&config),
             full_veto: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
             pending: PendingRecords::default(),
             outlook: Outlook::default(),
-            offers: Offers::default(),
+            offers: RecordBackoff::default(),
         }
     }
 
-    /// Returns the configuration of the agent.
+    /// Returns the agent's configuration.
     pub fn agent_config(&self) -> &AgentConfig {
         self.agent.config()
     }
 
-    /// See [`Driver::recall`].
+    /// Restores what the consensus log is known to have lost. See [`Driver::recall`].
     pub fn recall(&mut self, amnesia: Amnesia) {
         self.driver.recall(amnesia);
     }
 
-    /// See [`Driver::replay`].
+    /// Starts the first height from the consensus log. See [`Driver::replay`].
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
-        let effects = self.entering(|driver| driver.replay(now, start, records));
+        let effects = self.enter_height(|driver| driver.replay(now, start, records));
         self.with_records(now, effects)
     }
 
-    /// Lets the driver enter a height. Heartbeats start again if its empty blocks have another interval.
-    fn entering(&mut self, enter: impl FnOnce(&mut Driver) -> Vec<Effect>) -> Vec<Effect> {
-        let interval = |driver: &Driver| driver.config().timing.empty_block_interval_ms;
-        let before = interval(&self.driver);
+    /// Runs `enter`, which moves the driver to a new height, and returns its effects.
+    fn enter_height(&mut self, enter: impl FnOnce(&mut Driver) -> Vec<Effect>) -> Vec<Effect> {
+        let old_interval_ms = self.driver.config().timing.empty_block_interval_ms;
         let effects = enter(&mut self.driver);
-        if interval(&self.driver) != before {
+        let new_interval_ms = self.driver.config().timing.empty_block_interval_ms;
+
+        // A parameter change can set another interval between empty blocks at this height. That
+        // interval decides whether the chain has heartbeats at all, so set them up again.
+        if new_interval_ms != old_interval_ms {
             self.heartbeats = Heartbeats::new(self.driver.config());
         }
+
         effects
     }
 
     /// Processes one input. After [`Effect::Fatal`] there must be no further input.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         let effects = match input {
-            Input::Agent(input) => self.notice(now, *input),
+            Input::Agent(input) => self.on_agent_input(now, *input),
             Input::Checked {
                 height,
                 round,
                 block,
                 verdict: Verdict::Valid,
-            } if let Some(why) = self.objection(now, &block)
+            } if let Some(why) = self.objection_to(now, &block)
                 && !mutant!(ObjectionIgnored) =>
             {
-                tracing::warn!(%height, %round, code = why.code(), "not voting for a validator set change: {why}");
-                let verdict = Verdict::NotYet;
-                let checked = Input::Checked {
+                tracing::warn!(
+                    %height,
+                    %round,
+                    code = why.code(),
+                    "not voting for a validator set change: {why}"
+                );
+
+                // Withhold the prevote without calling the block invalid. The objection rests on
+                // this node's own view, so the node must still follow a quorum that disagrees.
+                let withheld = Input::Checked {
                     height,
                     round,
                     block,
-                    verdict,
+                    verdict: Verdict::NotYet,
                 };
-                self.driver.step(now, checked)
+                self.driver.step(now, withheld)
             }
             Input::Begin(start) => {
-                self.offers.begin(start.height, &self.pending);
-                self.entering(|driver| driver.step(now, Input::Begin(start)))
+                self.offers.on_new_height(start.height, &self.pending);
+                self.enter_height(|driver| driver.step(now, Input::Begin(start)))
             }
             input => self.driver.step(now, input),
         };
+
         self.with_records(now, effects)
     }
 
-    /// Processes a heartbeat of another validator, and returns whether it is to be relayed. It may bring [`Self::wakes_at`]
-    /// forward.
+    /// Processes another validator's heartbeat, and returns whether to relay it. A heartbeat may
+    /// bring [`Self::wakes_at`] forward.
     pub fn receive_heartbeat(&mut self, now: Now, signed: SignedHeartbeat) -> Admission {
         match &mut self.heartbeats {
             Some(heartbeats) => heartbeats.receive(now, &self.driver, signed),
@@ -127,64 +150,99 @@ impl Validator {
         }
     }
 
-    fn notice(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
-        let situation = &input.situation;
-        self.outlook = situation.into();
-        let connected = situation.peers.iter().map(|peer| peer.key);
-        self.driver.note_connected(connected);
+    fn on_agent_input(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
+        // Only the agent's inputs carry the node's view. Keep the parts of it that are needed to
+        // judge a change of the validators when a block is built or checked.
+        let node_view = &input.situation;
+        self.outlook = Outlook::from(node_view);
+        let connected_peers = node_view.peers.iter().map(|peer| peer.key);
+        self.driver.note_connected(connected_peers);
+
+        // The heartbeats share their wake-up timer with the agent.
         let mut effects = match input.notice {
-            Notice::Wake => self.wake_heartbeats(now, situation),
+            Notice::Wake => self.wake_heartbeats(now, node_view),
             _ => Vec::new(),
         };
-        let veto = self.seal_veto(now, situation);
-        let (driver, pending) = (&mut self.driver, &mut self.pending);
-        effects.extend(self.agent.step(driver, pending, now, input, veto));
+
+        let veto_timing = self.veto_timing(now, node_view);
+        let agent_effects =
+            self.agent
+                .step(&mut self.driver, &mut self.pending, now, input, veto_timing);
+        effects.extend(agent_effects);
         effects
     }
 
-    /// Sends the heartbeat and starts the empty block that are due.
-    fn wake_heartbeats(&mut self, now: Now, situation: &Situation) -> Vec<Effect> {
+    /// Sends this node's heartbeat if one is due. Also starts an idle height early if the
+    /// heartbeats call for a block, for example because one is overdue.
+    fn wake_heartbeats(&mut self, now: Now, node_view: &Situation) -> Vec<Effect> {
         let Some(heartbeats) = &mut self.heartbeats else {
             return Vec::new();
         };
-        let has_record = self.pending.newest().is_some();
-        let sent = heartbeats.send(now, &self.driver, situation, has_record);
-        let mut effects = Vec::from_iter(sent.map(|signed| Effect::Heartbeat(Box::new(signed))));
-        if heartbeats
-            .block_due(&self.driver)
-            .is_some_and(|due| due <= now)
-        {
+        let mut effects = Vec::new();
+
+        let has_pending_record = self.pending.newest().is_some();
+        if let Some(signed) = heartbeats.send(now, &self.driver, node_view, has_pending_record) {
+            effects.push(Effect::Heartbeat(Box::new(signed)));
+        }
+
+        let block_due_at = heartbeats.block_due(&self.driver);
+        if block_due_at.is_some_and(|due_at| due_at <= now) {
             effects.extend(self.driver.stop_resting(now));
         }
+
         effects
     }
 
-    fn seal_veto(&self, now: Now, situation: &Situation) -> SealVeto {
-        let heartbeats = self.heartbeats.as_ref();
-        let shorter = heartbeats.and_then(|own| own.exit_veto(now, &self.driver, situation));
+    /// Returns how long the veto against a seal lasts, and how old the last heartbeats of a quorum
+    /// are.
+    fn veto_timing(&self, now: Now, node_view: &Situation) -> SealVeto {
+        let Some(heartbeats) = &self.heartbeats else {
+            return SealVeto {
+                limit: self.full_veto,
+                contact: None,
+            };
+        };
+
+        // The veto is shorter once enough validators have seen enough others exit, because no
+        // quorum can be intact then.
+        let duration = match heartbeats.exit_veto(now, &self.driver, node_view) {
+            Some(exit_veto) => exit_veto.min(self.full_veto),
+            None => self.full_veto,
+        };
+
         SealVeto {
-            limit: shorter.map_or(self.full_veto, |veto| veto.min(self.full_veto)),
-            contact: heartbeats.and_then(|own| own.contact(now)),
+            limit: duration,
+            contact: heartbeats.contact(now),
         }
     }
 
-    /// Returns why this node does not vote for a valid block, if the block changes the validators.
-    fn objection(&self, now: Now, block: &Hash) -> Option<SeatFault> {
-        let bytes = self.driver.first_hand(block)?;
-        let signed = (self.agent.config().carries)(bytes)?;
-        let since = self.pending.known_since(&signed).unwrap_or(now);
-        self.judge_change(now, &signed, since).err()
+    /// Returns why this node does not vote for a valid block. It can object only to a block that
+    /// carries a planned record, and only while no quorum supports that block.
+    fn objection_to(&self, now: Now, block: &Hash) -> Option<SeatFault> {
+        let block_bytes = self.driver.first_hand(block)?;
+        let signed = (self.agent.config().carries)(block_bytes)?;
+
+        // A record that this node first sees in a block has served none of its change delay.
+        let received_at = self.pending.known_since(&signed).unwrap_or(now);
+        self.judge_change(now, &signed, received_at).err()
     }
 
-    /// Judges a change of the validators that has been known here since `since`.
-    fn judge_change(&self, now: Now, signed: &SignedRecord, since: Now) -> Result<(), SeatFault> {
+    /// Checks whether this node would now vote for a planned record that it first received at
+    /// `received_at`.
+    fn judge_change(
+        &self,
+        now: Now,
+        signed: &SignedRecord,
+        received_at: Now,
+    ) -> Result<(), SeatFault> {
         let Some(validators) = self.driver.validators() else {
             return Ok(());
         };
         if self.pending.supersedes(validators, signed) {
             return Err(SeatFault::Withdrawn);
         }
-        let view = SeatView {
+
+        let seat_view = SeatView {
             chain: self.agent.chain(),
             rules: &self.agent.config().seats,
             generation: self.outlook.generation,
@@ -194,11 +252,13 @@ impl Validator {
             fixed_administrators: self.outlook.fixed_administrators,
             short_signatures: self.outlook.short_signatures,
         };
-        view.judge(signed, now.saturating_sub(since))
+        seat_view.judge(signed, now.saturating_sub(received_at))
     }
 
-    /// Adds the record to offer to each order for a block. Only the first round has one: if the others do not agree,
-    /// the next round decides a block without it.
+    /// Puts the record that this node wants to propose into each effect that builds a block.
+    ///
+    /// Only a block of round 0 gets a record. If the other validators refuse the record, the next
+    /// round then decides a block without it, and the chain continues.
     pub(crate) fn with_records(&mut self, now: Now, mut effects: Vec<Effect>) -> Vec<Effect> {
         for effect in &mut effects {
             if let Effect::BuildBlock {
@@ -215,77 +275,91 @@ impl Validator {
                     .map(|signed| (*height, signed.record.number));
             }
         }
+
         effects
     }
 
-    /// Returns the planned record that this node would put into a block now: the newest for which it would vote.
+    /// Returns the planned record that this node would put into a block now: the newest pending one
+    /// for which it would vote itself.
     pub fn offered(&self, now: Now) -> Option<&Arc<SignedRecord>> {
-        let rests = self.driver.height() < Some(self.offers.rest_until);
-        if self.pending.all().is_empty() || (rests && !mutant!(OfferedWithoutRest)) {
+        let is_backing_off = self.driver.height() < Some(self.offers.rest_until);
+        if is_backing_off && !mutant!(OfferedWithoutRest) {
             return None;
         }
-        let agrees = |waiting: &&Waiting| {
-            let judged = self.judge_change(now, &waiting.signed, waiting.since);
-            judged.is_ok() || mutant!(OfferedUnjudged)
+
+        let would_vote_for = |pending: &Waiting| {
+            let judgement = self.judge_change(now, &pending.signed, pending.since);
+            judgement.is_ok() || mutant!(OfferedUnjudged)
         };
-        let found = self.pending.all().iter().rev().find(agrees);
-        found.map(|waiting| &waiting.signed)
+        self.pending
+            .all()
+            .iter()
+            .rfind(|pending| would_vote_for(pending))
+            .map(|pending| &pending.signed)
     }
 
-    /// See [`Driver::judge`].
+    /// Returns whether to admit a message, without processing it. See [`Driver::judge`].
     pub fn judge(&mut self, message: &Message) -> Admission {
         self.driver.judge(message)
     }
 
-    /// Returns the driver.
+    /// Returns the driver, for reading its state.
     pub fn driver(&self) -> &Driver {
         &self.driver
     }
 
-    /// Returns the newest planned record that waits for a block.
+    /// Returns the pending record with the highest number.
     pub fn pending(&self) -> Option<&SignedRecord> {
         self.pending.newest()
     }
 
-    /// Returns the planned records that wait for a block, each with the reason for which this node would not vote for
-    /// it now.
+    /// Returns all pending records, each with the reason why this node would not vote for it now,
+    /// if there is one.
     pub fn changes(&self, now: Now) -> Vec<(Arc<SignedRecord>, Option<SeatFault>)> {
-        let shown = |waiting: &Waiting| {
-            let fault = self.judge_change(now, &waiting.signed, waiting.since).err();
-            (Arc::clone(&waiting.signed), fault)
+        let with_objection = |pending: &Waiting| {
+            let objection = self.judge_change(now, &pending.signed, pending.since).err();
+            (Arc::clone(&pending.signed), objection)
         };
-        self.pending.all().iter().map(shown).collect()
+        self.pending.all().iter().map(with_objection).collect()
     }
 
-    /// Returns the time at which [`Notice::Wake`] is due.
+    /// Returns the time at which the validator next needs a [`Notice::Wake`].
     pub fn wakes_at(&self) -> Now {
-        let agent = self.agent.wakes_at(&self.pending);
-        let heartbeats = self.heartbeats.as_ref();
-        heartbeats.map_or(agent, |own| agent.min(own.wakes_at(&self.driver)))
+        let agent_wakes_at = self.agent.wakes_at(&self.pending);
+        match &self.heartbeats {
+            Some(heartbeats) => agent_wakes_at.min(heartbeats.wakes_at(&self.driver)),
+            None => agent_wakes_at,
+        }
     }
 
-    /// Returns the block of this hash that is in no chain yet: this node is locked on it, or has staged it. A peer
-    /// may need the block to adopt it.
-    pub fn block_at_hand(&self, situation: &Situation, hash: Hash) -> Option<Bytes> {
-        agent::block_at_hand(&self.driver, situation, hash)
+    /// Returns the block with this hash if this node is locked on it or has staged it. A peer needs
+    /// such a block when a recovery adopts it, and cannot get it by sync.
+    pub fn block_at_hand(&self, node_view: &Situation, hash: Hash) -> Option<Bytes> {
+        agent::block_at_hand(&self.driver, node_view, hash)
     }
 
-    /// Returns why the log of this node, or its volume, keeps it from voting.
+    /// Returns why this node's consensus log or volume keeps it from voting.
     pub fn unfitness(&self) -> Option<Unfitness> {
         agent::unfitness(&self.driver)
     }
 }
 
-impl Offers {
-    /// A height begins. If the last record that was offered still waits, a quorum did not agree to it: it rests for
-    /// twice as many heights as the last time.
-    fn begin(&mut self, height: Height, pending: &PendingRecords) {
-        let Some((_, epoch)) = self.last.take_if(|(offered, _)| *offered < height) else {
+impl RecordBackoff {
+    /// Updates the back-off once the height at which this node proposed a record is decided.
+    fn on_new_height(&mut self, height: Height, pending: &PendingRecords) {
+        let decided_attempt = self.last.take_if(|(proposed_at, _)| *proposed_at < height);
+        let Some((_, proposed_epoch)) = decided_attempt else {
             return;
         };
-        let mut waiting = pending.all().iter();
-        if waiting.any(|waiting| waiting.signed.record.number == epoch) {
-            self.failures = (self.failures + 1).min(MAX_REST);
+
+        let is_still_pending = pending
+            .all()
+            .iter()
+            .any(|record| record.signed.record.number == proposed_epoch);
+
+        if is_still_pending {
+            // No quorum voted for the record. Wait twice as many heights as after the last failure.
+            self.failures = (self.failures + 1).min(MAX_BACKOFF_EXPONENT);
             self.rest_until = Height(height.0.saturating_add(1 << self.failures));
         } else {
             self.failures = 0;

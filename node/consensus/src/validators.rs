@@ -1,4 +1,5 @@
-//! The validators of one height: order, thresholds, and checks of certificates.
+//! The committee: the validators of one height, with their proposer order and vote thresholds, and
+//! the verification of their certificates.
 
 use std::collections::BTreeSet;
 
@@ -14,34 +15,38 @@ use crate::{
     signatures::Signer,
 };
 
-/// The validators of one height in the order in which they propose.
+/// The validators of one height, in the order in which they propose.
 #[derive(Clone, Debug)]
 pub(crate) struct Committee {
     epoch: Epoch,
+    /// The validators' keys, starting with the proposer of round 0.
     order: Vec<PublicKey>,
     quorum: usize,
+    /// See [`Self::skip_threshold`].
     skip: usize,
 }
 
 impl Committee {
     pub(crate) fn new(start: &HeightStart, terms: Terms) -> Self {
-        let set = match &start.previous_validators {
-            Some(before) if mutant!(EpochTakenLate) => before,
+        let validators = match &start.previous_validators {
+            Some(previous) if mutant!(EpochTakenLate) => previous,
             _ => &start.validators,
         };
+
         let order = proposer_order(
             start.height,
-            set,
+            validators,
             start.last_builder.as_ref(),
             start.successor,
             start.previous_validators.as_deref(),
             terms,
         );
+
         Self {
-            epoch: set.epoch(),
+            epoch: validators.epoch(),
             order,
-            quorum: set.quorum() - usize::from(mutant!(QuorumMinusOne)),
-            skip: set.rule().byzantine_faults(set.len()) + 1,
+            quorum: validators.quorum() - usize::from(mutant!(QuorumMinusOne)),
+            skip: validators.rule().byzantine_faults(validators.len()) + 1,
         }
     }
 
@@ -53,6 +58,7 @@ impl Committee {
         self.order.len()
     }
 
+    /// Returns the validators' keys, starting with the proposer of round 0.
     pub(crate) fn order(&self) -> &[PublicKey] {
         &self.order
     }
@@ -62,8 +68,8 @@ impl Committee {
     }
 
     pub(crate) fn proposer(&self, round: Round) -> &PublicKey {
-        let place = usize::try_from(round.0).unwrap_or(0) % self.order.len();
-        &self.order[place]
+        let index = usize::try_from(round.0).unwrap_or(0) % self.order.len();
+        &self.order[index]
     }
 
     /// Returns the number of votes that finalise a block.
@@ -71,89 +77,93 @@ impl Committee {
         self.quorum
     }
 
-    /// Returns the number of validators in a later round that makes it safe to follow: more than may be byzantine.
+    /// Returns how many validators must be in a later round before this node skips to that round.
+    /// This is Tendermint's f + 1, so at least one of them is correct.
     pub(crate) fn skip_threshold(&self) -> usize {
         self.skip
     }
 
+    /// Verifies a polka: a quorum of prevotes for one block in one round.
     pub(crate) fn verify_polka(
         &self,
         signer: &Signer,
         certificate: &PolkaCertificate,
     ) -> Result<(), CertificateError> {
-        let votes = certificate
-            .signatures
-            .iter()
-            .map(|(validator, signature)| SignedVote {
-                vote: Vote {
-                    epoch: certificate.epoch,
-                    height: certificate.height,
-                    round: certificate.round,
-                    kind: VoteKind::Prevote,
-                    block: Some(certificate.block),
-                    validator: *validator,
-                },
-                signature: *signature,
-            });
-        self.verify_votes(signer, votes, self.quorum)
+        let to_prevote = |&(validator, signature): &(PublicKey, Signature)| SignedVote {
+            vote: Vote {
+                epoch: certificate.epoch,
+                height: certificate.height,
+                round: certificate.round,
+                kind: VoteKind::Prevote,
+                block: Some(certificate.block),
+                validator,
+            },
+            signature,
+        };
+
+        let prevotes = certificate.signatures.iter().map(to_prevote);
+        self.verify_votes(signer, prevotes, self.quorum)
     }
 
+    /// Verifies the votes with which a node catches up to a later round: f + 1 votes of any kind,
+    /// or a quorum of precommits for any values.
     pub(crate) fn verify_round(
         &self,
         signer: &Signer,
         certificate: &RoundCertificate,
     ) -> Result<(), CertificateError> {
+        let signatures = &certificate.signatures;
+
+        if certificate.kind == RoundCertificateKind::Precommit
+            && let Some(prevote) = signatures
+                .iter()
+                .find(|signature| signature.kind != VoteKind::Precommit)
+        {
+            return Err(CertificateError::BadSignature(prevote.validator));
+        }
+
         let threshold = match certificate.kind {
             RoundCertificateKind::Skip => self.skip,
             RoundCertificateKind::Precommit => self.quorum,
         };
-        if certificate.kind == RoundCertificateKind::Precommit
-            && let Some(prevote) = certificate
-                .signatures
-                .iter()
-                .find(|s| s.kind != VoteKind::Precommit)
-        {
-            return Err(CertificateError::BadSignature(prevote.validator));
-        }
-        let votes = certificate.signatures.iter().map(|s| certificate.vote(s));
+        let votes = signatures
+            .iter()
+            .map(|signature| certificate.vote(signature));
         self.verify_votes(signer, votes, threshold)
     }
 
+    /// Verifies a commit certificate: a quorum of precommits for one block in one round.
     pub(crate) fn verify_commit(
         &self,
         signer: &Signer,
         certificate: &CommitCertificate,
     ) -> Result<(), CertificateError> {
-        let votes =
-            certificate
-                .signatures
-                .iter()
-                .map(
-                    |(validator, signature): &(PublicKey, Signature)| SignedVote {
-                        vote: Vote {
-                            epoch: certificate.epoch,
-                            height: certificate.height,
-                            round: certificate.round,
-                            kind: VoteKind::Precommit,
-                            block: Some(certificate.block),
-                            validator: *validator,
-                        },
-                        signature: *signature,
-                    },
-                );
-        self.verify_votes(signer, votes, self.quorum)
+        let to_precommit = |&(validator, signature): &(PublicKey, Signature)| SignedVote {
+            vote: Vote {
+                epoch: certificate.epoch,
+                height: certificate.height,
+                round: certificate.round,
+                kind: VoteKind::Precommit,
+                block: Some(certificate.block),
+                validator,
+            },
+            signature,
+        };
+
+        let precommits = certificate.signatures.iter().map(to_precommit);
+        self.verify_votes(signer, precommits, self.quorum)
     }
 
-    /// Cheap checks come first: membership, one vote per validator, number of votes, then the signatures.
+    /// Checks that the votes are of this epoch, that each is signed by a different member of the
+    /// committee, and that there are at least `threshold` of them.
     fn verify_votes(
         &self,
         signer: &Signer,
         votes: impl Iterator<Item = SignedVote> + Clone,
         threshold: usize,
     ) -> Result<(), CertificateError> {
-        let mut signers = BTreeSet::new();
-        for vote in votes.clone() {
-            let vote = vote.vote;
+        let mut voters = BTreeSet::new();
+        for SignedVote { vote, .. } in votes.clone() {
             if vote.epoch != self.epoch {
                 return Err(CertificateError::WrongEpoch {
                     found: vote.epoch,
@@ -163,21 +173,26 @@ impl Committee {
             if !self.contains(&vote.validator) {
                 return Err(CertificateError::UnknownSigner(vote.validator));
             }
-            if !signers.insert(vote.validator) {
+            if !voters.insert(vote.validator) {
                 return Err(CertificateError::DuplicateSigner(vote.validator));
             }
         }
-        if signers.len() < threshold {
+
+        if voters.len() < threshold {
             return Err(CertificateError::NoQuorum {
-                found: signers.len(),
+                found: voters.len(),
                 quorum: threshold,
             });
         }
-        for vote in votes {
-            if !signer.verify_vote(&vote) {
-                return Err(CertificateError::BadSignature(vote.vote.validator));
+
+        // Verify the signatures last, because they are the expensive part. A certificate that gets
+        // this far costs at most one signature check for each validator.
+        for signed in votes {
+            if !signer.verify_vote(&signed) {
+                return Err(CertificateError::BadSignature(signed.vote.validator));
             }
         }
+
         Ok(())
     }
 }

@@ -1,7 +1,13 @@
-//! Turns the registry's proofs of the [frontier](axolotl_common::frontier) into inputs of consensus.
+//! Turns the registry's proofs of the [frontier](axolotl_common::frontier) into inputs of
+//! consensus.
 //!
-//! The registry is not trusted. A proof counts only once the node is in its epoch and has verified it, so neither retired keys nor
-//! the authority key can stop a validator.
+//! The frontier is the highest position that the chain has provably reached, and a validator that
+//! is behind it does not sign. A proof is a commit certificate, or a recovery record that ended an
+//! epoch.
+//!
+//! The registry is not trusted. A proof counts only once the node has reached the proof's epoch and
+//! verified it against that epoch's validators. So neither the keys of former validators nor the
+//! authority's key can stop a validator.
 
 use axolotl_common::{
     Frontier, FrontierProofs, Height, PublicKey,
@@ -10,68 +16,87 @@ use axolotl_common::{
 
 use crate::{Input, agent::seals_in, mutant};
 
-/// Proofs that wait until the node can verify them. Sync may reach their epoch before the registry answers again.
+/// Proofs of the frontier that this node has not verified yet. Those for later epochs are kept,
+/// because sync may reach such an epoch before the registry sends its proofs again.
 #[derive(Debug, Default)]
 pub struct Witnesses(FrontierProofs);
 
 impl Witnesses {
-    /// Takes the proofs of an answer, which replace those of the one before.
+    /// Takes the proofs from one answer of the registry. They replace those of any earlier answer.
     pub fn new(proofs: FrontierProofs) -> Self {
         Self(proofs)
     }
 
-    /// Whether no proof waits.
+    /// Returns whether no proof is left to verify.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns a key's own votes and seal among the proofs. They expose a log that lacks them, in whichever epoch they are. The inputs
-    /// must follow the replay of the log.
+    /// Returns an input for each precommit of `key` in the proofs, and for its highest seal.
+    ///
+    /// These expose a consensus log that has lost them. They need only the key's own signature, so
+    /// they count in any epoch. The caller must replay the log before it feeds these inputs.
     pub fn signed_by(&self, key: &PublicKey) -> Vec<Input> {
-        let votes = self
-            .0
-            .certificates
-            .iter()
-            .filter_map(|one| one.precommit_of(key))
-            .filter(|_| !mutant!(CertificateIgnored));
-        let handovers = self
-            .0
+        let proofs = &self.0;
+        let mut inputs = Vec::new();
+
+        for certificate in &proofs.certificates {
+            if let Some(precommit) = certificate.precommit_of(key)
+                && !mutant!(CertificateIgnored)
+            {
+                inputs.push(Input::OwnVoteSeen(precommit));
+            }
+        }
+
+        let handovers = proofs
             .records
             .iter()
             .filter_map(|signed| signed.record.handover.as_deref());
-        let seal = seals_in(handovers).remove(key).map(Input::SealSeen);
-        votes.map(Input::OwnVoteSeen).chain(seal).collect()
+        if let Some(seal) = seals_in(handovers).remove(key) {
+            inputs.push(Input::SealSeen(seal));
+        }
+
+        inputs
     }
 
-    /// Verifies and takes the proofs for the epoch in force. The inputs must precede the start of that epoch's next height.
+    /// Removes the proofs for the epoch in force and earlier ones, and returns an input for each
+    /// that verifies. The caller must feed these inputs before it starts the next height.
     pub fn verify(&mut self, view: &ChainView<'_>) -> Vec<Input> {
-        let (
-            FrontierProofs {
-                certificates,
-                records,
-            },
-            set,
-        ) = (&mut self.0, view.validators);
-        let certified = certificates
-            .extract_if(.., |one| {
-                one.epoch <= set.epoch() || mutant!(LaterProofsDropped)
-            })
-            .filter(|one| one.height > view.head)
-            .filter(|one| one.verify(view.chain, set).is_ok() || mutant!(FrontierUnverified))
-            .map(Input::Certified);
-        let ended = records
-            .extract_if(.., |signed| {
-                signed.record.succeeds == set.record_hash() || signed.record.number <= set.epoch()
-            })
-            .filter(|signed| ends_epoch(view, signed) && !mutant!(EndedEpochIgnored))
-            .map(|signed| {
-                Input::EpochEnded(Frontier::new(
-                    signed.record.number,
-                    signed.record.base_height,
-                ))
-            });
-        // The chain may have left an epoch whose proofs were never verified, while consensus is about to begin a height of it.
-        let entered = Input::EpochEnded(Frontier::new(set.epoch(), Height(0)));
-        certified.chain(ended).chain([entered]).collect()
+        let proofs = &mut self.0;
+        let validators = view.validators;
+        let mut inputs = Vec::new();
+
+        // A valid certificate above the head proves a final block that this node lacks.
+        let reached_certificates = proofs.certificates.extract_if(.., |certificate| {
+            certificate.epoch <= validators.epoch() || mutant!(LaterProofsDropped)
+        });
+        for certificate in reached_certificates {
+            if certificate.height <= view.head {
+                continue;
+            }
+            if certificate.verify(view.chain, validators).is_ok() || mutant!(FrontierUnverified) {
+                inputs.push(Input::Certified(certificate));
+            }
+        }
+
+        // A valid record that succeeds the epoch in force proves that this epoch has ended.
+        let reached_records = proofs.records.extract_if(.., |signed| {
+            signed.record.succeeds == validators.record_hash()
+                || signed.record.number <= validators.epoch()
+        });
+        for signed in reached_records {
+            if ends_epoch(view, &signed) && !mutant!(EndedEpochIgnored) {
+                let next_epoch = Frontier::new(signed.record.number, signed.record.base_height);
+                inputs.push(Input::EpochEnded(next_epoch));
+            }
+        }
+
+        // Consensus can lag behind the chain, and be about to start a height of an earlier epoch
+        // whose proofs were just dropped unverified. Report that all earlier epochs have ended, so
+        // that it signs nothing there.
+        let epoch_in_force = Frontier::new(validators.epoch(), Height(0));
+        inputs.push(Input::EpochEnded(epoch_in_force));
+
+        inputs
     }
 }

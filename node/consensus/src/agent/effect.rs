@@ -1,4 +1,4 @@
-//! Effects of the agent.
+//! The agent's effects: what it asks the node's shell to do.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,86 +10,90 @@ use bytes::Bytes;
 
 use super::{input::Ticket, outcome::DirectiveAnswer};
 
-/// Effects of the agent; the driver's effects are placed before and after them.
+/// An effect of the agent. It shares one ordered list with the driver's effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentEffect {
-    /// Store the promises to registries durably. The following effects happen only when that succeeded; when it
-    /// fails, the process ends.
+    /// Store the promises to registries durably. The effects after this one may be performed only
+    /// once the write has succeeded. If it fails, the process must exit.
     Persist(Promises),
     /// Answer a directive.
     Answer {
-        /// Caller that waits for the answer.
+        /// The caller that waits for the answer.
         reply: Ticket,
         /// The answer.
         answer: Box<DirectiveAnswer>,
     },
-    /// Judge a record that a peer passed on.
+    /// Report to the gossip layer what it should do with a record that a peer sent.
     Judge {
-        /// Caller that waits for the judgement.
+        /// The caller that waits for the judgement.
         token: Ticket,
         /// The judgement.
         judgement: Judgement,
     },
-    /// Store a draft and the block that it adopts, durably; answered by [`Notice::Staged`](super::Notice::Staged).
+    /// Durably store a draft and the block that it adopts. The result comes back as
+    /// [`Notice::Staged`](super::Notice::Staged).
     Stage {
-        /// Number of the task.
+        /// Identifies the task in the result.
         task: u64,
         /// The ballot of the directive.
         ballot: Ballot,
         /// The draft.
         draft: Arc<EpochRecord>,
-        /// The adopted block, if it is available.
+        /// The adopted block, if this node has it.
         block: Option<Bytes>,
-        /// Timeout of the task, after which it is [`Late`](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::Late).
         within: Duration,
     },
-    /// Put a record into force; answered by [`Notice::Activated`](super::Notice::Activated).
+    /// Put a recovery record into force. The result comes back as
+    /// [`Notice::Activated`](super::Notice::Activated).
     Activate {
-        /// Number of the task.
+        /// Identifies the task in the result.
         task: u64,
         /// The record.
         record: Arc<SignedRecord>,
-        /// The adopted block, if it is available.
+        /// The adopted block, if this node has it.
         block: Option<Bytes>,
-        /// Timeout of the task, after which it is [`Late`](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::Late).
         within: Duration,
     },
-    /// Ask peers for a block that is in no chain: peers that are locked on it or have staged it hold it. Answered by
-    /// [`Notice::Fetched`](super::Notice::Fetched) or [`Notice::Failed`](super::Notice::Failed).
+    /// Ask peers for an adopted block that is not in the chain yet. A peer has the block if it is
+    /// locked on it or has staged it. The result comes back as
+    /// [`Notice::Fetched`](super::Notice::Fetched) or
+    /// [`Notice::Failed`](super::Notice::Failed).
     Fetch {
-        /// Number of the task.
+        /// Identifies the task in the result.
         task: u64,
-        /// Hash of the block.
+        /// The hash of the block.
         block: Hash,
-        /// Peers that should have the block; they are asked first.
+        /// The peers that should have the block. They are asked first.
         holders: Vec<PublicKey>,
-        /// Timeout of the task, after which it is [`Late`](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::Late).
         within: Duration,
     },
     /// Send a record to all peers.
     PassOn(Arc<SignedRecord>),
-    /// The authority signed what no registry signs: list its key among the misbehaving ones.
+    /// List the authority's key as misbehaving: it signed a record that no correct registry would.
     AuthorityAtFault {
         /// The authority's key.
         authority: PublicKey,
-        /// Epoch of the record.
+        /// The number of the record.
         epoch: Epoch,
-        /// The fault.
+        /// What is wrong with the record.
         fault: AuthorityFault,
     },
 }
 
-/// Fault of the authority, which shows that its key is in two stores or in other hands.
+/// Misbehaviour which shows that the authority's key is stolen, or is held by two registry stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthorityFault {
-    /// It signed two records of one number.
+    /// The authority signed two different records with the same number.
     SecondRecord,
-    /// It signed a recovery or forced record that does not follow from what its members stated.
+    /// The authority signed a recovery record that does not follow from the statements in it.
     UnfoundedRecord,
 }
 
 impl AuthorityFault {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(self) -> &'static str {
         match self {
             Self::SecondRecord => "second_record",
@@ -98,13 +102,13 @@ impl AuthorityFault {
     }
 }
 
-/// Judgement of a record that a peer passed on.
+/// What the gossip layer should do with a record that a peer sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// The record is new and valid; it may be forwarded.
+    /// The record is new and valid, and may be forwarded.
     Accept,
-    /// The record is of no use here.
+    /// The record is of no use to this node, but the peer is not to blame.
     Ignore,
-    /// The peer is at fault.
+    /// The record is invalid, and the peer is at fault for sending it.
     Reject,
 }

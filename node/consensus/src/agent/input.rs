@@ -1,4 +1,4 @@
-//! Inputs of the agent, and the facts that it cannot know by itself.
+//! The agent's inputs: an event, and the state of the node, which a pure core cannot read itself.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,95 +14,108 @@ use bytes::Bytes;
 use super::outcome::{DirectiveError, Unfitness};
 use crate::driver::StatedHead;
 
-/// Identifies a caller that waits for an answer; chosen by the shell that performs the agent's effects.
+/// Identifies a caller that waits for the agent's reply. The shell that performs the agent's
+/// effects chooses the number, and the agent returns it with the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// An event that the agent decides on, with the state of the node at that moment.
+/// An event for the agent, with the state of the node at that moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentInput {
-    /// State of the node.
+    /// The state of the node.
     pub situation: Situation,
-    /// The event.
+    /// The event to handle.
     pub notice: Notice,
 }
 
 /// A node's view of its disk, its chain and its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
-    /// Durable promises to registries.
+    /// The promises to registries as they are on disk. Some may have lapsed: see
+    /// [`Self::binding_promises`].
     pub promises: Promises,
     /// The authority whose directives this node has obeyed.
     pub mandate: Mandate,
-    /// Highest generation of the authorities that signed the chain's records.
+    /// The highest generation of any authority that has signed a record in the chain.
     pub final_generation: u64,
-    /// The end of the chain.
+    /// The last block of the chain.
     pub head: StatedHead,
-    /// Validators of the next block.
+    /// The validators of the next block.
     pub validators: Arc<ValidatorSet>,
-    /// The validators of the last epochs, those among them.
+    /// The validator sets of the most recent epochs, including the epoch in force.
     pub sets: Arc<Sets>,
-    /// The newest recovery or forced record of the chain.
+    /// The newest recovery record in the chain.
     pub newest: Option<Arc<SignedRecord>>,
-    /// The staged draft.
+    /// The draft that this node has staged.
     pub staged: Option<StagedDraft>,
-    /// The block that the draft adopts, unless the chain contains it.
+    /// The block that the staged draft adopts, unless the chain already contains it.
     pub staged_block: Option<Bytes>,
-    /// Why this volume must not vote, independent of its consensus log, for people.
+    /// Why this volume must not vote, if the shell has found a reason. The driver reports the
+    /// reasons that it finds in the consensus log separately.
     pub unfit: Option<Unfitness>,
-    /// Whether the data directory has vanished. The node votes on, but can promise nothing that must outlast its process.
+    /// Whether the data directory has vanished. The node keeps voting, but cannot promise anything
+    /// that must outlast its process.
     pub data_lost: bool,
-    /// The forks that the chain follows and activates.
+    /// The fork that the chain follows, and any that it has scheduled.
     pub forks: ForkSchedule,
-    /// The parameters that the chain follows and has scheduled.
+    /// The parameters that the chain follows, and any that it has scheduled.
     pub params: ParamsSchedule,
-    /// Whether permissions are on, and their administrators have not agreed that a record may replace them.
+    /// Whether permissions are enabled, and their administrators have not agreed that a record may
+    /// replace them.
     pub fixed_administrators: bool,
-    /// Connected peers whose status is known.
+    /// The connected peers whose status is known.
     pub peers: Vec<PeerSeen>,
-    /// Peers that closed a working connection and have not been reached again despite redials, each with the time since the close.
-    /// A connection that timed out is not among them.
+    /// The peers that closed a working connection and that no redial has reached, each with the
+    /// time since the close. A connection that timed out does not count as closed.
     pub closed: Vec<(PublicKey, Duration)>,
-    /// Time since the start of the process.
+    /// The time since the process started.
     pub running: Duration,
-    /// Time since votes last decided a block in this process.
+    /// The time since votes last decided a block in this process.
     pub decided: Option<Duration>,
 }
 
 impl Situation {
-    /// Returns the generation below which this node votes for no authority's changes. A take-over is judged by that of
-    /// the directives alone: a record that becomes final meanwhile must not vouch for a directive of another authority.
+    /// Returns the lowest generation of an authority for whose changes this node still votes.
+    ///
+    /// A takeover is judged by the generation of the mandate alone, not by this one. Otherwise a
+    /// record that becomes final in the meantime could vouch for another authority's directive.
     pub fn obeyed_generation(&self) -> u64 {
         self.mandate
-            .lowest_obeyed(&self.validators, self.certified())
+            .lowest_obeyed(&self.validators, self.head_certificate_epoch())
             .max(self.final_generation)
     }
 
-    /// Returns the promises that still bind this node.
+    /// Returns the stored promises without those that have lapsed.
     pub fn binding_promises(&self) -> Promises {
-        self.promises.in_force(&self.validators, self.certified())
+        self.promises
+            .in_force(&self.validators, self.head_certificate_epoch())
     }
 
-    fn certified(&self) -> Option<Epoch> {
+    fn head_certificate_epoch(&self) -> Option<Epoch> {
         Some(self.head.certificate.as_ref()?.epoch)
     }
-}
 
-impl Situation {
-    /// Returns the staged draft that rules out this one.
+    /// Returns the draft that is already staged, if it forbids this node to stage `draft`.
+    ///
+    /// Under the Byzantine fault model a node acknowledges only one draft for a lost epoch, because
+    /// the registry may have signed the first draft and shown that record only to other nodes.
     pub(super) fn binding_draft(&self, draft: &EpochRecord) -> Option<&EpochRecord> {
         let staged = &*self.staged.as_ref()?.draft;
-        let may_replace = match draft.kind {
-            // It must bind the node for as long as the draft that it replaces would.
+
+        // A draft no longer binds the node once the chain has grown past the draft's base.
+        let is_still_binding =
+            is_binding(&self.validators, staged) && staged.base_height >= self.head.height;
+
+        let may_replace_staged = match draft.kind {
+            // A forced draft needs the same predecessor and no lower base, so that it binds the
+            // node for at least as long as the staged draft would have.
             RecordKind::Forced => {
                 draft.succeeds == staged.succeeds && draft.base_height >= staged.base_height
             }
             _ => draft == staged,
         };
-        let binds = is_binding(&self.validators, staged)
-            && staged.base_height >= self.head.height
-            && !may_replace;
-        binds.then_some(staged)
+
+        (is_still_binding && !may_replace_staged).then_some(staged)
     }
 
     /// Returns the staged block, if it has this hash.
@@ -111,97 +124,98 @@ impl Situation {
         self.staged_block.as_ref().filter(|_| handover.base == hash)
     }
 
-    /// Returns the record that started the epoch in force, if it followed a seal.
+    /// Returns the record of the epoch in force, if it is a recovery record.
     pub(super) fn recovery_in_force(&self) -> Option<&Arc<SignedRecord>> {
-        let epoch = self.validators.epoch();
-        let newest = self.newest.as_ref();
-        newest.filter(|signed| signed.record.number == epoch)
+        let newest = self.newest.as_ref()?;
+        (newest.record.number == self.validators.epoch()).then_some(newest)
     }
 }
 
-/// The last status of a connected peer.
+/// The last status that a connected peer has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerSeen {
-    /// Key of the peer.
+    /// The peer's key.
     pub key: PublicKey,
-    /// Height of the peer's head.
+    /// The height of the peer's head.
     pub height: Height,
     /// The epoch in force at that height.
     pub epoch: Epoch,
-    /// The peer is sealed in this epoch and all before it.
+    /// The highest epoch that the peer has sealed. A seal covers all earlier epochs too.
     pub sealed: Option<Epoch>,
-    /// The peer must not vote.
+    /// Whether the peer must not vote.
     pub unfit: bool,
 }
 
-/// Result of activating a record.
+/// The result of activating a record successfully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activation {
-    /// The record is in force now.
+    /// This activation put the record into force.
     Now,
-    /// The record was in force before.
+    /// The record had already taken force.
     Before,
 }
 
-/// An event.
+/// An event that the agent handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// The registry sent a directive; answered by [`AgentEffect::Answer`](super::AgentEffect::Answer).
+    /// The registry sent a directive. The agent replies with
+    /// [`AgentEffect::Answer`](super::AgentEffect::Answer).
     Directive {
         /// The directive.
         directive: Box<Directive>,
-        /// Caller that waits for the answer.
+        /// The caller that waits for the answer.
         reply: Ticket,
     },
-    /// A peer passed on a record; answered by [`AgentEffect::Judge`](super::AgentEffect::Judge).
+    /// A peer gossiped a record. The agent replies with
+    /// [`AgentEffect::Judge`](super::AgentEffect::Judge).
     Gossip {
         /// The peer.
         from: PublicKey,
-        /// The record.
+        /// The record, which has not been verified.
         record: Box<SignedRecord>,
-        /// Caller that waits for the judgement.
+        /// The caller that waits for the judgement.
         token: Ticket,
     },
-    /// Approvals of a planned record that waits for a block arrived.
+    /// Approvals of a pending record arrived.
     Approved {
-        /// Hash of the record.
+        /// The hash of the record.
         record: Hash,
-        /// The approvals; invalid ones are ignored.
+        /// The approvals. Invalid ones are ignored.
         approvals: Vec<Approval>,
     },
-    /// Answer to [`AgentEffect::Stage`](super::AgentEffect::Stage).
+    /// The result of [`AgentEffect::Stage`](super::AgentEffect::Stage).
     Staged {
-        /// Number of the task.
+        /// The task that requested the effect.
         task: u64,
-        /// Whether the draft is staged, durably.
+        /// `Ok` if the draft is durably staged, or why it does not fit this node's chain.
         outcome: Result<(), Misplaced>,
     },
-    /// Answer to [`AgentEffect::Activate`](super::AgentEffect::Activate).
+    /// The result of [`AgentEffect::Activate`](super::AgentEffect::Activate).
     Activated {
-        /// Number of the task.
+        /// The task that requested the effect.
         task: u64,
-        /// Whether the record is in force.
+        /// `Ok` if the record has taken force, or why it does not fit this node's chain.
         outcome: Result<Activation, Misplaced>,
     },
-    /// Answer to [`AgentEffect::Fetch`](super::AgentEffect::Fetch): a peer sent the block.
+    /// A peer sent the block that [`AgentEffect::Fetch`](super::AgentEffect::Fetch) asked for.
     Fetched {
-        /// Number of the task.
+        /// The task that requested the effect.
         task: u64,
-        /// The block of the hash asked for.
+        /// The encoded block, which has the requested hash.
         block: Bytes,
     },
-    /// An effect of the task failed, for a reason that does not concern draft, record or block.
+    /// An effect of a task failed, through no fault of the draft, the record or the block.
     Failed {
-        /// Number of the task.
+        /// The task that requested the effect.
         task: u64,
-        /// [`BlockMissing`](DirectiveError::BlockMissing), [`Late`](DirectiveError::Late) or
-        /// [`Stopping`](DirectiveError::Stopping).
+        /// [`DirectiveError::BlockMissing`], [`DirectiveError::Late`] or
+        /// [`DirectiveError::Stopping`].
         why: DirectiveError,
     },
-    /// The chain has a new head, or another epoch is in force on it. Relevant only while a record
-    /// [waits](crate::Validator::pending).
+    /// The chain has a new head, or another epoch is in force at its head. This matters only while
+    /// a record is [pending](crate::Validator::pending).
     Head,
-    /// A peer connected that may lack a record.
+    /// A peer connected, and may lack a record.
     Connected,
     /// The time returned by [`Validator::wakes_at`](crate::Validator::wakes_at) has come.
     Wake,

@@ -1,27 +1,46 @@
-//! The agent: a node's decisions about the registry's directives, and about records that its peers pass on.
+//! The agent: decides how a node responds to the registry's directives, and to the epoch records
+//! that its peers gossip.
+//!
+//! An epoch record defines a validator set. A *planned record* takes force when a block carries it,
+//! and is *pending* until then. A *recovery record* (in this module also a forced or restart
+//! record) takes force without such a block, because the old validators have lost their quorum.
+//!
+//! A recovery has three steps, which `docs/recovery.md` explains in full:
+//!
+//! 1. The surviving validators *seal* their epoch: they stop voting in it for good, and sign a
+//!    *statement* of their head and lock.
+//! 2. The new validators *stage* a *draft* of the record: they store and acknowledge it. The draft
+//!    may *adopt* a locked block, which then becomes the last block of the old epoch.
+//! 3. The registry signs the record, and every node *activates* it: puts it into force.
+//!
+//! A node's *promises* fence off stale registries. They name the one start (process run) of the
+//! registry that the node obeys, and the highest ballot (recovery attempt) that it has answered.
 //!
 //! ```text
-//! Meet ───▶ Persist(promises): which start of the registry is obeyed
-//! SealPreview ─▶ statement, unsigned, and the veto
-//! Seal ───▶ veto? ─▶ Persist(promises) ─▶ Driver::seal: Append, Flush ─▶ statement, signed
-//! Stage ──▶ Stage ─ block missing? ─▶ Fetch ─▶ Stage ─▶ Persist(promises) ─▶ acknowledgement
-//! record ─▶ planned: waits for a block, approved by whom it gives a seat, passed on
-//!        └▶ recovery, forced: Activate ─ block missing? ─▶ Fetch ─▶ Activate ─▶ passed on
+//! Meet ────────▶ persist promises
+//! SealPreview ─▶ unsigned statement, and the veto if there is one
+//! Seal ────────▶ veto? ─▶ persist promises ─▶ log and flush the seal ─▶ signed statement
+//! Stage ───────▶ stage (fetch the adopted block if needed) ─▶ persist promises ─▶ acknowledgement
+//! record ──┬───▶ planned: approve it if it gives this node a seat ─▶ keep it pending ─▶ gossip
+//!          └───▶ recovery: activate (fetch the adopted block if needed) ─▶ gossip
 //! ```
 //!
-//! Pure, like the driver: events and the state of the node come in ([`AgentInput`]), effects come out in order. Each
-//! answer about a recovery also reports what the node has met, promised, sealed and staged, and includes a record
-//! that is newer than the directive's epoch. The registry repeats its directives.
+//! The agent is pure, like the driver. It takes an event and the node's state ([`AgentInput`]), and
+//! returns effects that must be performed in order. It never retries a directive, because the
+//! registry repeats them. Each answer about a recovery also reports the node's promises, seal and
+//! staged draft, and any recovery record that is newer than the directive's epoch.
 //!
 //! # Guarantees
-//! 1. A promise is durable before anything is answered under it, and so is a seal. Nothing is promised to a directive
-//!    that is refused.
-//! 2. Nothing is sealed while the chain is alive as far as the node sees
-//!    ([`veto`](axolotl_common::recovery::veto())), nor by a node that cannot state its lock.
-//! 3. Of two records of one number the first one in force stays. The authority's key is reported then, and when it
-//!    signed a record that does not follow from its statements.
-//! 4. A node that gains a seat by a planned record approves it; the others do not vote for the record before.
-//! 5. One draft or record is worked on at a time, for `TASK_TIMEOUT` at most.
+//! 1. A promise or a seal is durable before any answer that relies on it is sent. A refused
+//!    directive leaves no promise behind.
+//! 2. A node does not seal while the chain appears to be alive
+//!    ([`veto`](axolotl_common::recovery::veto())), or if it cannot state its lock.
+//! 3. If the authority signs two records with one number, the first to take force stays in force.
+//!    The agent then reports the authority's key as misbehaving. It does the same for a recovery
+//!    record that does not follow from the statements in it.
+//! 4. A node approves a planned record that gives it a seat. The validators do not vote for the
+//!    record without that approval.
+//! 5. Only one draft or record is staged or activated at a time, for at most `TASK_TIMEOUT`.
 
 mod effect;
 mod input;
@@ -52,40 +71,45 @@ use crate::{
     driver::Driver, effect::Effect, input::Now, pending::PendingRecords, seats::SeatRules,
 };
 
-/// Configuration of an agent, besides the driver's [`Config`](crate::Config).
+/// What the agent needs in addition to the driver's [`Config`](crate::Config).
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// Key of this node, also where the driver must not sign with it: signs statements and acknowledgements.
+    /// This node's key. It signs statements, acknowledgements and approvals, even where the driver
+    /// must not vote with it.
     pub identity: KeyPair,
-    /// The chain's rules for changes of the validators.
+    /// The chain's rules for changes of the validator set.
     pub seats: SeatRules,
-    /// Reads the planned record in an encoded block.
+    /// Returns the planned record that an encoded block carries, if there is one.
     pub carries: fn(&[u8]) -> Option<SignedRecord>,
 }
 
 impl AgentConfig {
-    /// Returns the promises after a registry has introduced itself.
+    /// Returns the node's promises as they are once it has accepted a registry. The registry
+    /// introduces itself with all the `starts` in its store, the current one last.
     ///
     /// # Errors
     /// Returns why the registry is refused.
     pub fn meet(
         &self,
-        situation: &Situation,
+        node_view: &Situation,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Promises, PromiseRefusal> {
-        let (promises, mandate) = (situation.binding_promises(), situation.mandate);
+        let promises = node_view.binding_promises();
+
+        // The rules for a takeover depend on who can replace the authority: the holders of offline
+        // keys, the owners under their charter, or nobody.
         if self.seats.authorities.offline.is_some() {
-            promises.meet_appointed(mandate, starts, take_over)
-        } else if situation.validators.charter().is_some() {
-            promises.meet_under(mandate, starts, take_over)
+            promises.meet_appointed(node_view.mandate, starts, take_over)
+        } else if node_view.validators.charter().is_some() {
+            promises.meet_under(node_view.mandate, starts, take_over)
         } else {
             promises.meet(starts, take_over)
         }
     }
 }
 
-/// See the [module](self).
+/// The state that the agent keeps between events. See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Agent {
     config: AgentConfig,
@@ -104,32 +128,32 @@ impl Agent {
         }
     }
 
-    /// Returns the configuration.
     pub(crate) fn config(&self) -> &AgentConfig {
         &self.config
     }
 
-    /// Returns the chain.
     pub(crate) fn chain(&self) -> &ChainRef {
         &self.chain
     }
 
-    /// Returns the time at which [`Notice::Wake`] is due.
+    /// Returns the time at which the agent next needs a [`Notice::Wake`].
     pub(crate) fn wakes_at(&self, pending: &PendingRecords) -> Now {
-        match pending.newest() {
-            Some(_) => self.relay.review.min(self.relay.in_force),
-            None => self.relay.in_force,
+        let has_pending_record = pending.newest().is_some();
+        if has_pending_record {
+            self.relay.review.min(self.relay.in_force)
+        } else {
+            self.relay.in_force
         }
     }
 
-    /// Processes one input.
+    /// Handles one event, and returns its effects in the order in which they must be performed.
     pub(crate) fn step(
         &mut self,
         driver: &mut Driver,
         pending: &mut PendingRecords,
         now: Now,
         input: AgentInput,
-        seal_veto: SealVeto,
+        veto_timing: SealVeto,
     ) -> Vec<Effect> {
         let mut turn = Turn {
             now,
@@ -137,37 +161,46 @@ impl Agent {
             situation: &input.situation,
             config: &self.config,
             chain: &self.chain,
-            seal_veto,
+            seal_veto: veto_timing,
             tasks: &mut self.tasks,
             relay: &mut self.relay,
             driver,
             pending,
             out: Vec::new(),
         };
+
         turn.take(input.notice);
         turn.out
     }
 }
 
-/// Returns the block of this hash that is in no chain yet: this node is locked on it, or has staged it.
-pub(crate) fn block_at_hand(driver: &Driver, situation: &Situation, hash: Hash) -> Option<Bytes> {
-    let locked = driver.lock().filter(|lock| lock.block == hash);
-    let staged = || situation.staged_block(hash).cloned();
-    locked.and_then(|lock| lock.bytes).or_else(staged)
+/// Returns the block with this hash if this node is locked on it or has staged it. Such a block is
+/// not in the chain yet, so sync cannot provide it.
+pub(crate) fn block_at_hand(driver: &Driver, node_view: &Situation, hash: Hash) -> Option<Bytes> {
+    if let Some(lock) = driver.lock()
+        && lock.block == hash
+        && let Some(bytes) = lock.bytes
+    {
+        return Some(bytes);
+    }
+
+    node_view.staged_block(hash).cloned()
 }
 
-/// Returns the validators' own signed statements that they are sealed, from drafts and records: of each author the
-/// highest.
+/// Returns, for each validator, the highest seal that it has stated in these handovers. A handover
+/// is the part of a draft or recovery record that holds the survivors' signed statements.
 pub fn seals_in<'a>(
     handovers: impl Iterator<Item = &'a Handover>,
 ) -> BTreeMap<PublicKey, SealNote> {
-    let mut seals: BTreeMap<PublicKey, SealNote> = BTreeMap::new();
+    let mut highest_seals: BTreeMap<PublicKey, SealNote> = BTreeMap::new();
+
     for signed in handovers.flat_map(|handover| &handover.statements) {
-        let note = signed.seal_note();
-        let known = seals.entry(signed.statement.author).or_insert(note);
-        if note.epoch > known.epoch {
-            *known = note;
+        let seal = signed.seal_note();
+        let highest = highest_seals.entry(signed.statement.author).or_insert(seal);
+        if seal.epoch > highest.epoch {
+            *highest = seal;
         }
     }
-    seals
+
+    highest_seals
 }

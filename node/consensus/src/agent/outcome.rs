@@ -1,4 +1,4 @@
-//! Results of directives.
+//! How a node answers a directive: what it has done, or why it refuses.
 
 use std::fmt;
 
@@ -10,21 +10,21 @@ use axolotl_common::{
 
 use crate::{driver::LostLock, pending::NotKept};
 
-/// Result of a directive of the registry.
+/// A node's answer to a directive of the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectiveAnswer {
-    /// What was done, or why not.
+    /// What the node has done, or why it has not carried out the directive.
     pub outcome: Result<DirectiveDone, DirectiveError>,
-    /// State of the node in a recovery, where the directive was about one.
+    /// The node's promises, seal and staged draft, if the directive was about a recovery.
     pub recovery: Option<Box<RecoveryAnswer>>,
 }
 
-/// Successful result of a directive.
+/// What a node has done for a directive that it accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectiveDone {
-    /// This start of the registry is obeyed from now on.
+    /// The node obeys this start of the registry from now on.
     Met,
-    /// The node reported the statement that it would make.
+    /// The node has reported the statement that it would sign, without sealing.
     Surveyed,
     /// This epoch and all before it are sealed.
     Sealed(Epoch),
@@ -32,11 +32,11 @@ pub enum DirectiveDone {
     Staged(Epoch),
     /// This epoch is in force.
     InForce(Epoch),
-    /// The planned record of this epoch waits for a block from now on.
+    /// The planned record of this epoch is new to the node, and is now pending.
     Pending(Epoch),
-    /// The planned record of this epoch was waiting for a block before.
+    /// The planned record of this epoch was already pending.
     StillPending(Epoch),
-    /// The node stops once it has answered.
+    /// The node will shut down once it has answered.
     Dismissed,
 }
 
@@ -58,15 +58,15 @@ impl fmt::Display for DirectiveDone {
 /// Why a directive was not carried out. The registry sends the directive again, or another one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectiveError {
-    /// The node has staged another draft, which binds it.
+    /// The node has staged a different draft, of this epoch, and may not replace it.
     #[error(
         "this node has staged another draft, of epoch {0}; under the byzantine fault model only accepted data loss replaces it"
     )]
     OtherDraft(Epoch),
-    /// The registry, or its ballot, must not be obeyed.
+    /// The node's promises forbid it to obey this registry or this ballot.
     #[error(transparent)]
     Promise(#[from] PromiseRefusal),
-    /// A later epoch is in force here.
+    /// The epoch in force on this node is later than the directive's.
     #[error("epoch {in_force} is in force here, but the directive is for epoch {epoch}")]
     Superseded {
         /// The epoch in force.
@@ -74,47 +74,47 @@ pub enum DirectiveError {
         /// The epoch that the directive is about.
         epoch: Epoch,
     },
-    /// The draft's epoch, or a later one, is in force here.
+    /// The draft's epoch, or a later one, is already in force on this node.
     #[error("epoch {in_force} is in force here, but the draft is for {draft}")]
     DraftSuperseded {
         /// The epoch in force.
         in_force: Epoch,
-        /// Epoch of the draft.
+        /// The epoch of the draft.
         draft: Epoch,
     },
-    /// The node does not know everything that it signed.
+    /// The node is unfit, so it may not know everything that its key has signed.
     #[error("this node does not count as a survivor: {0}")]
     Unfit(Unfitness),
-    /// Nothing that the node writes would outlast its process.
+    /// The data directory has vanished, so nothing that the node writes would outlast its process.
     #[error("this node does not count as a survivor: its data directory has vanished")]
     DataLost,
-    /// The log lacks a part of the lock.
+    /// The consensus log lacks the locked block or its proof-of-lock.
     #[error("this node does not count as a survivor: {0}")]
     LostLock(LostLock),
-    /// The chain is alive, as far as the node sees.
+    /// The node refuses to seal, because the chain may still be alive.
     #[error(transparent)]
     Veto(#[from] Veto),
-    /// A draft or a record is being worked on.
+    /// The node is already staging a draft or activating a record.
     #[error("this node is busy with a draft or a record; send the {0} again")]
     Busy(Repeat),
     /// The record is not signed by the authority.
     #[error("the record is not signed by the authority of this chain")]
     Signature,
-    /// Another record of this number is in force here.
+    /// A different record with the same number is in force on this node.
     #[error(
         "the authority signed two records of epoch {0}: its key is in two stores. Stop all registries but \
          one, and compare the membership of the nodes before anything else"
     )]
     SecondRecord(Epoch),
-    /// The draft or record has no place on the chain.
+    /// The draft or record is invalid, or does not fit this node's chain.
     #[error(transparent)]
     Misplaced(#[from] Misplaced),
     /// No peer sent the adopted block.
     #[error("no peer provided the adopted block {block}; asked {asked}")]
     BlockMissing {
-        /// Hash of the block.
+        /// The hash of the block.
         block: Hash,
-        /// Peers that were asked.
+        /// How many peers were asked for it.
         asked: usize,
     },
     /// Staging or activating took too long.
@@ -123,13 +123,13 @@ pub enum DirectiveError {
     /// The planned record was refused.
     #[error(transparent)]
     NotKept(#[from] NotKept),
-    /// The node is to stop, and is a validator.
+    /// The node refuses to shut down, because it is a validator of this epoch.
     #[error("this node is a validator of epoch {0}; it stops once it has left the validator set")]
     HasSeat(Epoch),
-    /// The directive is not for the agent.
+    /// The agent does not handle this kind of directive.
     #[error("this directive concerns neither a recovery nor a record")]
     Foreign,
-    /// The node did not process the directive in time.
+    /// The node's engine did not process the directive in time.
     #[error("the engine is busy; send the {0} again")]
     Overloaded(Repeat),
     /// The node is shutting down.
@@ -137,7 +137,7 @@ pub enum DirectiveError {
     Stopping,
 }
 
-/// Subject of a request to send something again.
+/// What a busy node asks the registry to send again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeat {
     /// The directive.
@@ -156,7 +156,7 @@ impl fmt::Display for Repeat {
 }
 
 impl DirectiveError {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Promise(why) => why.code(),
@@ -184,42 +184,44 @@ impl DirectiveError {
 /// Why a node must not vote with its volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfitness {
-    /// The log is missing, so that the statements signed by this node are unknown.
+    /// The consensus log is missing, so the node does not know what it has signed.
     #[error(
         "the consensus log, its seal or the promises to the registry are missing, or belong to another volume"
     )]
     MissingLog,
-    /// The log is damaged, so that some statements signed by this node may be unknown.
+    /// The consensus log is damaged, so the node may not know everything that it has signed.
     #[error("the consensus log is damaged")]
     DamagedLog,
     /// The node's chain contradicts a record of the authority.
     #[error("{detail}")]
     Conflict {
-        /// The contradiction, as the data directory keeps it for people who investigate.
+        /// The description of the contradiction that the data directory keeps for operators.
         detail: String,
     },
-    /// Others hold this node's signed statement that it is sealed in this epoch, and its log lacks the seal.
+    /// Other nodes hold this node's signed statement that it has sealed this epoch, but its log
+    /// lacks the seal.
     #[error("the log lacks the seal of epoch {0} that this node reported")]
     LostSeal(Epoch),
-    /// Others hold a vote of this node that its log lacks.
+    /// Other nodes hold a vote of this node that its log lacks.
     #[error("the log lacks a vote that this node signed")]
     LostVote,
-    /// The node once had this block, and no peer provides it.
+    /// The node has lost the block at this height, and no peer provides it.
     #[error("block {0} is lost on its disk, and no peer provides it")]
     LostBlock(Height),
-    /// The epoch in force names another data directory for this key.
+    /// The epoch in force names this volume for the node's key, but the node runs on another one.
     #[error("the epoch names volume {0} for this key, and this is another one")]
     OtherVolume(VolumeId),
-    /// The registry held this validator at its start.
+    /// The registry stopped this validator from voting at startup, because its data is an old copy:
+    /// the chain has continued in a later epoch.
     #[error("its data is an old copy: the chain has continued in a later epoch")]
     OldCopy,
-    /// The node cannot vote for now, and may wake at any time.
+    /// The node's disk or consensus thread is stalled. The node may resume voting at any time.
     #[error("its disk or consensus thread is hung")]
     Hung,
 }
 
 impl Unfitness {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::MissingLog => "unfit_missing_log",

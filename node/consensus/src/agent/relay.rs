@@ -1,4 +1,5 @@
-//! Times at which records are sent to the peers again: a peer may have missed one, or connected since.
+//! When the agent gossips records again. A single send is not enough, because a peer may have
+//! missed it or connected later.
 
 use std::time::Duration;
 
@@ -7,24 +8,30 @@ use axolotl_common::EpochRecord;
 use super::input::PeerSeen;
 use crate::input::Now;
 
-/// Interval at which a record that waits for a block is sent again, and the one in force to peers that lack it.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Interval at which records that wait for a block are judged again: the time of a change comes, or a validator falls
-/// silent.
-const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
-/// Delay after a peer connected, before records are sent again: its subscription takes a moment.
-const GREETING: Duration = Duration::from_millis(300);
-/// Time of the first check whether a peer lacks the record in force.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+/// How often the pending records are sent again, and the recovery record in force while a peer
+/// lacks it.
+const RESEND_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Times at which the records are due.
+/// How often the agent wakes while a record is pending, so that the record is judged again. Time
+/// alone can make a record acceptable: its change delay ends, or a validator falls silent.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long after a peer connects the records are sent again. The peer needs that time to subscribe
+/// to the gossip topic.
+const SUBSCRIPTION_DELAY: Duration = Duration::from_millis(300);
+
+/// How long after startup the agent first checks whether a peer lacks the recovery record in force.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
+
+/// The deadlines of the agent's periodic work.
 #[derive(Debug)]
 pub(super) struct Relay {
-    /// The planned records that wait for a block.
+    /// When to send the pending records again.
     pub(super) planned: Now,
-    /// The next judgement of those records.
+    /// When to judge the pending records again. This is never later than their next send, so one
+    /// wake-up serves both deadlines.
     pub(super) review: Now,
-    /// The record in force, if it followed a seal.
+    /// When to check whether a peer lacks the recovery record in force.
     pub(super) in_force: Now,
 }
 
@@ -33,36 +40,39 @@ impl Default for Relay {
         Self {
             planned: Now::MAX,
             review: Now::MAX,
-            in_force: FIRST_LOOK,
+            in_force: FIRST_CHECK_DELAY,
         }
     }
 }
 
 impl Relay {
+    /// Schedules the next send of the pending records, and their next review.
     pub(super) fn planned_sent(&mut self, now: Now) {
-        self.planned = now + INTERVAL;
+        self.planned = now + RESEND_INTERVAL;
         self.reviewed(now);
     }
 
-    /// The records that wait were judged.
+    /// Schedules the next review of the pending records.
     pub(super) fn reviewed(&mut self, now: Now) {
         self.review = self.planned.min(now + REVIEW_INTERVAL);
     }
 
+    /// Schedules the next check whether a peer lacks the recovery record in force.
     pub(super) fn in_force_reviewed(&mut self, now: Now) {
-        self.in_force = now + INTERVAL;
+        self.in_force = now + RESEND_INTERVAL;
     }
 
-    /// A peer connected.
+    /// Brings all deadlines forward, so that a peer that has just connected gets the records soon.
     pub(super) fn connected(&mut self, now: Now) {
-        let soon = now + GREETING;
-        self.planned = self.planned.min(soon);
-        self.review = self.review.min(soon);
-        self.in_force = self.in_force.min(soon);
+        let subscribed_at = now + SUBSCRIPTION_DELAY;
+        self.planned = self.planned.min(subscribed_at);
+        self.review = self.review.min(subscribed_at);
+        self.in_force = self.in_force.min(subscribed_at);
     }
 }
 
-/// Returns whether a peer is at the base of the record in force, or above it, and does not know that record.
+/// Returns whether a peer lacks a recovery record and could activate it. A peer that is more than
+/// one block below the record's base has to sync first.
 pub(super) fn lacks(peer: &PeerSeen, record: &EpochRecord) -> bool {
     peer.epoch < record.number && peer.height.next() >= record.base_height
 }

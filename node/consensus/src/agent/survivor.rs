@@ -1,4 +1,5 @@
-//! A node's statement when a quorum is lost, and the decision whether it seals.
+//! A validator's part in a recovery: whether it may seal its epoch, and the statement that it then
+//! signs. Only a validator that knows everything that it has signed counts as a survivor.
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use axolotl_common::{
     membership::leaves_room,
     recovery::{Ballot, Misplaced, Promises, Sight, SignedStatement, Statement, Veto, Void, veto},
     registry_api::{Notice, SealPreview},
+    sim_assert,
 };
 
 use super::{
@@ -15,48 +17,60 @@ use super::{
 };
 use crate::{amnesia::LossSign, driver::Driver, effect::Effect, mutant};
 
-/// Why the log of this node, or its volume, keeps it from voting.
+/// Returns why this node's consensus log or volume keeps it from voting, as far as the driver
+/// knows.
 pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
     if driver.is_old_copy() {
         return Some(Unfitness::OldCopy);
     }
+
     if driver.is_unfit() {
-        let lost = driver.lost_seal().map(Unfitness::LostSeal);
-        return lost.or(driver.amnesia().votes.map(|votes| match votes.sign {
+        if let Some(epoch) = driver.lost_seal() {
+            return Some(Unfitness::LostSeal(epoch));
+        }
+        return driver.amnesia().votes.map(|loss| match loss.sign {
             LossSign::ShortLog | LossSign::Hole => Unfitness::DamagedLog,
             LossSign::Vote => Unfitness::LostVote,
-        }));
+        });
     }
+
     driver.other_volume().map(Unfitness::OtherVolume)
 }
 
-/// What genesis and heartbeats contribute to the veto at one moment.
+/// The inputs of the veto that come from the genesis and the validators' heartbeats.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SealVeto {
-    /// Length of the veto.
+    /// How long after the chain's last sign of life this node refuses to seal.
     pub(crate) limit: Duration,
-    /// Time since the last heartbeats of a quorum that may vote.
+    /// The time since this node last had heartbeats from a quorum that may vote.
     pub(crate) contact: Option<Duration>,
 }
 
-/// The state on which the rules of a seal depend.
+/// Checks and performs a seal, and borrows only the state that this needs.
 pub(super) struct Survivor<'a> {
     pub(super) driver: &'a mut Driver,
     pub(super) situation: &'a Situation,
     pub(super) chain: &'a ChainRef,
     pub(super) identity: &'a KeyPair,
+    /// Returns the planned record that an encoded block carries, if there is one.
     pub(super) carries: fn(&[u8]) -> Option<SignedRecord>,
     pub(super) seal_veto: SealVeto,
 }
 
 impl Survivor<'_> {
+    /// Returns why this node must not vote, whether the shell or the driver found the reason.
     fn unfitness(&self) -> Option<Unfitness> {
-        let volume = self.situation.unfit.clone();
-        volume.or_else(|| unfitness(self.driver))
+        let found_by_shell = self.situation.unfit.clone();
+        found_by_shell.or_else(|| unfitness(self.driver))
     }
 
-    /// Checks that a directive about `epoch` under this ballot may be obeyed, and that the node knows everything that
-    /// it promised.
+    /// Returns whether `epoch` is sealed, by its own seal or by that of a later epoch.
+    fn has_sealed(&self, epoch: Epoch) -> bool {
+        self.driver.sealed() >= Some(epoch)
+    }
+
+    /// Checks that this node may obey a directive to seal `epoch`, or to preview that seal, and
+    /// that the node counts as a survivor.
     pub(super) fn may_obey(
         &self,
         promises: &Promises,
@@ -64,99 +78,138 @@ impl Survivor<'_> {
         epoch: Epoch,
     ) -> Result<(), DirectiveError> {
         promises.check(ballot)?;
+
         let in_force = self.situation.validators.epoch();
         if in_force > epoch {
             return Err(DirectiveError::Superseded { in_force, epoch });
         }
-        // A seal is for good, and the record that follows it needs a higher number.
+
+        // A seal cannot be undone, and only a record with a higher number lets this node vote
+        // again. Refuse an epoch so far ahead that no valid record could have a higher number.
         if !leaves_room(epoch, in_force) && !mutant!(SealJumps) {
             let number = Epoch(epoch.0.saturating_add(1));
             return Err(Misplaced::from(Void::Jump { number, in_force }).into());
         }
+
         if self.situation.data_lost && !mutant!(LostDataSeals) {
             return Err(DirectiveError::DataLost);
         }
-        match self.unfitness() {
-            Some(why) => Err(DirectiveError::Unfit(why)),
-            None => Ok(()),
+        if let Some(reason) = self.unfitness() {
+            return Err(DirectiveError::Unfit(reason));
         }
+        Ok(())
     }
 
-    /// Returns the statement that the node would make, and whether the node would seal. Nothing is promised.
+    /// Returns the statement that this node would sign if it sealed `epoch` now, and the veto that
+    /// would prevent the seal, if any. Changes nothing.
     pub(super) fn survey(
         &self,
         ballot: Ballot,
         epoch: Epoch,
     ) -> Result<SealPreview, DirectiveError> {
-        let veto = self.veto().filter(|_| self.driver.sealed() < Some(epoch));
+        let veto = if self.has_sealed(epoch) {
+            None
+        } else {
+            self.veto()
+        };
+
         Ok(SealPreview {
             statement: self.statement(ballot, epoch)?,
             veto: veto.map(|why| Notice::new(why.code(), why)),
         })
     }
 
-    /// Checks that nothing prevents a seal: the chain is not alive as far as the node sees, and the node can state its
-    /// lock.
+    /// Checks that the chain appears to have halted, and that this node can state its lock. An
+    /// epoch that is already sealed passes without these checks.
     pub(super) fn may_seal(&self, ballot: Ballot, epoch: Epoch) -> Result<(), DirectiveError> {
-        if self.driver.sealed() < Some(epoch) {
-            if let Some(why) = self.veto() {
-                return Err(why.into());
-            }
-            // A node that cannot state its lock must keep its vote.
-            self.statement(ballot, epoch)?;
+        if self.has_sealed(epoch) {
+            return Ok(());
         }
+
+        if let Some(veto) = self.veto() {
+            return Err(veto.into());
+        }
+
+        // Try to build the statement first. A node that cannot state its lock is of no use to the
+        // recovery, so sealing would take its vote away for nothing.
+        self.statement(ballot, epoch)?;
         Ok(())
     }
 
-    /// Seals, if the node is not sealed yet, and returns the statement. The promise must be durable before, and
-    /// [`Self::may_seal`] checked.
+    /// Seals `epoch` unless it is already sealed, and returns the signed statement. The caller must
+    /// first pass [`Self::may_seal`], and then emit the effect that stores the promise.
     pub(super) fn seal(
         &mut self,
         ballot: Ballot,
         epoch: Epoch,
-        forced: bool,
-        out: &mut Vec<Effect>,
+        is_forced: bool,
+        effects: &mut Vec<Effect>,
     ) -> Result<SignedStatement, DirectiveError> {
-        if self.driver.sealed() < Some(epoch) {
-            tracing::warn!(%epoch, %ballot, forced, "sealing: this node no longer votes up to this epoch; the recovery continues without its vote");
-            out.extend(self.driver.seal(epoch));
-            if self.driver.sealed() < Some(epoch) {
+        sim_assert!(
+            self.has_sealed(epoch) || self.veto().is_none(),
+            "no veto forbids a new seal"
+        );
+
+        if !self.has_sealed(epoch) {
+            tracing::warn!(
+                %epoch,
+                %ballot,
+                forced = is_forced,
+                "sealing: this node no longer votes up to this epoch; the recovery continues without its vote"
+            );
+            effects.extend(self.driver.seal(epoch));
+
+            // A driver that has failed, or has not started, ignores the call. The node must not
+            // sign a statement then, because the statement asserts that the seal is in its log.
+            if !self.has_sealed(epoch) {
                 return Err(DirectiveError::Stopping);
             }
         }
+
         let statement = self.statement(ballot, epoch)?;
         Ok(statement.sign(self.chain, self.identity))
     }
 
+    /// Builds the unsigned statement for a seal of `epoch`. If this node has already sealed a later
+    /// epoch, the statement names that one.
     fn statement(&self, ballot: Ballot, epoch: Epoch) -> Result<Statement, DirectiveError> {
-        let sealed = self.driver.sealed();
-        let epoch = sealed.map_or(epoch, |sealed| sealed.max(epoch));
+        let already_sealed = self.driver.sealed();
+        let stated_epoch = already_sealed.map_or(epoch, |sealed| sealed.max(epoch));
         let head = self.situation.head.clone();
-        let carries = |block: &[u8]| Some((self.carries)(block)?.record.number);
-        let stated = self.driver.statement(epoch, ballot, head, carries);
-        stated.map_err(DirectiveError::LostLock)
+        let record_number_in = |block: &[u8]| Some((self.carries)(block)?.record.number);
+
+        self.driver
+            .statement(stated_epoch, ballot, head, record_number_in)
+            .map_err(DirectiveError::LostLock)
     }
 
-    /// Returns why this node does not seal now.
+    /// Returns why the chain may still be alive, in which case this node refuses to seal.
     fn veto(&self) -> Option<Veto> {
         if mutant!(VetoIgnored) {
             return None;
         }
-        let (seen, set) = (self.situation, &self.situation.validators);
-        let may_vote = |sealed: Option<Epoch>, unfit: bool| !unfit && sealed < Some(set.epoch());
-        let others = seen
+
+        // Count the validators that could still form a quorum with each other.
+        let validators = &self.situation.validators;
+        let may_vote = |sealed_epoch: Option<Epoch>, is_unfit: bool| {
+            !is_unfit && sealed_epoch < Some(validators.epoch())
+        };
+        let voting_peers = self
+            .situation
             .peers
             .iter()
-            .filter(|peer| set.contains(&peer.key) && may_vote(peer.sealed, peer.unfit));
-        let own = set.contains(&self.identity.public())
+            .filter(|peer| validators.contains(&peer.key) && may_vote(peer.sealed, peer.unfit))
+            .count();
+        let this_node_votes = validators.contains(&self.identity.public())
             && may_vote(self.driver.sealed(), self.unfitness().is_some());
+
         veto(&Sight {
-            running: seen.running,
-            decided: seen.decided,
+            running: self.situation.running,
+            decided: self.situation.decided,
             contact: self.seal_veto.contact,
             limit: self.seal_veto.limit,
-            unsealed: others.count() + usize::from(own),
-            quorum: set.quorum(),
+            unsealed: voting_peers + usize::from(this_node_votes),
+            quorum: validators.quorum(),
         })
     }
 }

@@ -197,7 +197,7 @@ fn refusal(effects: Vec<Effect>) -> Option<&'static str> {
 
 /// Directives that are refused and leave no promise behind.
 #[test]
-fn directives_that_are_refused() {
+fn a_refused_directive_leaves_no_promise_and_no_seal() {
     type Change = fn(&mut Bench);
     let seal = |attempt| {
         move |_: &Bench| Directive::Seal {
@@ -282,7 +282,7 @@ fn directives_that_are_refused() {
 }
 
 #[test]
-fn a_living_chain_is_not_sealed() {
+fn a_seal_is_vetoed_while_the_chain_may_be_alive() {
     let peer = |number| PeerSeen {
         key: key(number).public(),
         height: Height(4),
@@ -334,7 +334,7 @@ fn promise_and_seal_are_durable_before_the_answer() {
 }
 
 #[test]
-fn a_missing_block_is_fetched_once_and_what_comes_too_late_is_not_taken() {
+fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() {
     let mut bench = Bench::new();
     let draft = Box::new(record(&bench, true));
     let order = || Directive::Stage {
@@ -405,7 +405,7 @@ fn a_missing_block_is_fetched_once_and_what_comes_too_late_is_not_taken() {
 }
 
 #[test]
-fn a_draft_is_not_acknowledged_after_a_higher_ballot() {
+fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
     for (promised, expected) in [(3, None), (4, Some("ballot_below"))] {
         let mut bench = Bench::new();
         let draft = record(&bench, false);
@@ -429,7 +429,7 @@ fn a_draft_is_not_acknowledged_after_a_higher_ballot() {
 }
 
 #[test]
-fn two_records_of_one_number_show_the_authority() {
+fn the_authority_is_reported_for_signing_two_records_with_one_number() {
     let mut bench = Bench::new();
     let first = record(&bench, false);
     let second = EpochRecord {
@@ -463,7 +463,7 @@ fn two_records_of_one_number_show_the_authority() {
 }
 
 #[test]
-fn a_padded_record_from_a_peer_is_ignored_unverified() {
+fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verification() {
     let genuine = signed(record(&Bench::new(), false));
     let hash = genuine.record.hash(&chain());
     let approvals = vec![Approval::new(&chain(), &Decision::Record { hash }, &key(2)); 17];
@@ -491,7 +491,7 @@ fn a_padded_record_from_a_peer_is_ignored_unverified() {
 
 /// A peer passes on a record that was refused: only where no registry would sign it is the authority accused.
 #[test]
-fn an_unfounded_record_shows_the_authority() {
+fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_fault() {
     use Judgement::{Ignore, Reject};
     let unknown = DraftError::Obstacle(Obstacle::UnknownEpoch(EPOCH));
     for (why, accused, judgement) in [
@@ -566,7 +566,7 @@ fn a_record_in_force_is_sent_again_while_a_peer_lacks_it() {
 }
 
 #[test]
-fn heartbeats_keep_the_veto_up_while_a_record_makes_blocks_rare() {
+fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
     let mut bench = Bench::new();
     for (height, empty_block_interval_ms, sends) in
         [(6, 5_000, false), (7, 60_000, true), (8, 5_000, false)]

@@ -21,7 +21,7 @@ fn vote(epoch: u64, height: u64, round: u32, kind: VoteKind, block: u8) -> Signe
 }
 
 #[test]
-fn a_vote_above_the_log_is_noticed() {
+fn an_own_vote_counts_as_lost_if_it_is_above_or_contradicts_the_last_logged_vote() {
     use VoteKind::{Precommit, Prevote};
     let own = vote(1, 10, 2, Prevote, 1);
     let table = [
@@ -60,7 +60,7 @@ fn votes_of_replaced_validators_are_kept_for_one_epoch() {
 }
 
 #[test]
-fn as_many_answers_as_needed() {
+fn the_check_passes_once_enough_distinct_other_validators_have_answered() {
     // (members, answers that suffice)
     for (n, wanted) in [(1u8, 0u8), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3), (10, 4)] {
         let members: Vec<u8> = (1..=n).collect();
@@ -121,7 +121,7 @@ fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[Testimony]) -> boo
 }
 
 #[test]
-fn an_answer_counts_above_the_head_that_it_first_named() {
+fn an_answer_counts_only_for_heights_above_the_lowest_head_that_the_peer_reported() {
     let mut check = AmnesiaCheck::default();
     assert!(!signs_at(
         &mut check,
@@ -132,7 +132,7 @@ fn an_answer_counts_above_the_head_that_it_first_named() {
 }
 
 #[test]
-fn a_lost_vote_needs_a_later_block_and_new_answers() {
+fn after_a_lost_vote_signing_resumes_only_with_a_later_block_and_new_answers() {
     let answers = [blank(2, 0, false), blank(3, 0, false), blank(4, 0, false)];
     let mut check = AmnesiaCheck::default();
     check.note_lost(&vote(0, 7, 0, VoteKind::Prevote, 1));
@@ -149,7 +149,7 @@ fn a_lost_vote_needs_a_later_block_and_new_answers() {
 }
 
 #[test]
-fn all_validators_together_clear_a_short_log_but_no_hole() {
+fn answers_from_all_validators_allow_signing_after_a_truncated_log_but_not_a_corrupt_one() {
     for (sign, is_cleared) in [(LossSign::ShortLog, true), (LossSign::Hole, false)] {
         let lost = LostVotes {
             up_to: (Epoch(0), Height(7)),

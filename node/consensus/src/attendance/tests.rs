@@ -38,7 +38,7 @@ fn of(attendance: &Attendance, validator: u8) -> LastVote {
 }
 
 #[test]
-fn before_the_first_vote_nobody_is_missing() {
+fn no_validator_is_missing_before_the_first_vote_arrives() {
     let attendance = attendance();
     for validator in 1..=4 {
         let last = of(&attendance, validator);
@@ -49,7 +49,7 @@ fn before_the_first_vote_nobody_is_missing() {
 }
 
 #[test]
-fn a_vote_counts_for_nil_or_a_block_and_until_two_heights_later_or_a_second() {
+fn a_late_vote_counts_within_two_heights_or_one_second_even_for_nil() {
     // (present height, time since the vote's height ended, height of the vote, counts)
     let table = [
         (10, 0, 10, true),
@@ -82,7 +82,7 @@ fn a_vote_counts_for_nil_or_a_block_and_until_two_heights_later_or_a_second() {
 }
 
 #[test]
-fn who_is_behind_the_others_is_missing_until_it_has_caught_up() {
+fn a_validator_behind_the_others_is_missing_until_it_catches_up() {
     let mut attendance = attendance();
     let missing = |attendance: &Attendance| {
         [2, 3, 4].map(|validator| of(attendance, validator).missing_since)
@@ -108,7 +108,7 @@ fn who_is_behind_the_others_is_missing_until_it_has_caught_up() {
 }
 
 #[test]
-fn who_misses_one_height_keeps_up_no_longer() {
+fn a_validator_that_misses_one_height_no_longer_counts_as_keeping_up() {
     let mut attendance = attendance();
     for validator in 2..=4 {
         attendance.note(ms(100), &vote(validator, 10, Some(1)));
@@ -124,7 +124,7 @@ fn who_misses_one_height_keeps_up_no_longer() {
 }
 
 #[test]
-fn votes_for_heights_far_ahead_make_nobody_missing() {
+fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
     let mut attendance = attendance();
     for validator in 3..=4 {
         attendance.note(ms(50), &vote(validator, 10, Some(1)));
@@ -137,7 +137,7 @@ fn votes_for_heights_far_ahead_make_nobody_missing() {
 }
 
 #[test]
-fn own_votes_show_who_answers_and_make_nobody_missing() {
+fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
     let mut attendance = attendance();
     let own = vote(1, 10, Some(1));
     attendance.note_own(ms(100), None);
@@ -162,7 +162,7 @@ fn own_votes_show_who_answers_and_make_nobody_missing() {
 }
 
 #[test]
-fn a_new_epoch_keeps_who_stays_and_begins_with_who_comes() {
+fn a_new_epoch_keeps_remaining_validators_adds_new_ones_and_drops_the_rest() {
     let mut attendance = attendance();
     attendance.note(ms(100), &vote(2, 10, Some(1)));
     attendance.enter(ms(200), Height(11), &set(1, &[1, 2, 4, 5]));
@@ -181,7 +181,7 @@ fn a_new_epoch_keeps_who_stays_and_begins_with_who_comes() {
 }
 
 #[test]
-fn what_is_kept_is_bounded() {
+fn memory_stays_bounded_over_many_heights() {
     let mut attendance = attendance();
     for height in 11..10_000 {
         attendance.enter(ms(height), Height(height), &set(0, &[1, 2, 3, 4]));
@@ -191,7 +191,7 @@ fn what_is_kept_is_bounded() {
 }
 
 #[test]
-fn a_validator_is_silent_when_nothing_of_it_arrives() {
+fn a_validator_is_silent_once_its_votes_stop_or_it_equivocates() {
     let mut attendance = attendance();
     let is_silent = |attendance: &Attendance, at, validator| {
         attendance.is_silent(ms(at), &key(validator).public())

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn it_halves_at_once_and_comes_back_slowly() {
+fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
     let ms = Duration::from_millis;
     let mut budget = BuildBudget::new(&Timing::default());
     assert_eq!(budget.in_round(Round(0)), ms(150));
@@ -42,14 +42,14 @@ fn millis_after(heights: &[FirstRound]) -> u128 {
 }
 
 #[test]
-fn dead_leaders_do_not_shrink_it() {
+fn rounds_without_a_proposal_do_not_shrink_the_budget() {
     use FirstRound::{Failed, NoProposal};
     let heights = [NoProposal, NoProposal, Failed, NoProposal];
     assert_eq!(millis_after(&heights), 150);
 }
 
 #[test]
-fn a_failed_proposal_halves_it_only_soon_after_another() {
+fn a_failed_proposal_halves_the_budget_only_within_eight_heights_of_another() {
     for (between, expected) in [(0, 75), (7, 75), (8, 150)] {
         let mut heights = vec![FirstRound::Failed];
         heights.resize(1 + between, FirstRound::Decided);

@@ -1,4 +1,7 @@
-//! Conversions between the types of this crate and those of the core.
+//! Conversions between this crate's types and those of the Tendermint library.
+//!
+//! `*_to_core` converts to the library's type, and `*_from_core` converts back. The library's
+//! certificates have no epoch, so converting them back takes the epoch as an argument.
 
 use axolotl_common::{CommitCertificate, Epoch, Hash, Height, Round, VoteKind};
 use bft::{Input, ProposedValue};
@@ -20,18 +23,19 @@ use crate::{
 pub(super) type CoreSignedVote = bft_types::SignedVote<Ctx>;
 pub(super) type CoreSignedProposal = bft_types::SignedProposal<Ctx>;
 
+/// Converts a round. `None` becomes the library's nil round.
 pub(super) fn round_to_core(round: Option<Round>) -> bft_types::Round {
     round.map_or(bft_types::Round::Nil, |round| {
         bft_types::Round::Some(round.0)
     })
 }
 
-/// Returns the core's round; `None` is before the first.
+/// Converts a round. The library's nil round, which precedes round 0, becomes `None`.
 pub(super) fn round_from_core(round: bft_types::Round) -> Option<Round> {
     round.as_u32().map(Round)
 }
 
-/// Returns the round of an event that happened in a round; the core names no other.
+/// Converts a round that cannot be nil, such as that of a vote or a timeout. Nil would become 0.
 pub(super) fn some_round(round: bft_types::Round) -> Round {
     Round(round.as_u32().unwrap_or(0))
 }
@@ -61,16 +65,17 @@ fn value_from_core(value: &NilOrVal<BlockId>) -> Option<Hash> {
     }
 }
 
-pub(super) fn vote_to_core(vote: &SignedVote) -> CoreSignedVote {
+pub(super) fn vote_to_core(signed: &SignedVote) -> CoreSignedVote {
+    let vote = &signed.vote;
     let message = CoreVote {
-        epoch: vote.vote.epoch,
-        height: CoreHeight(vote.vote.height.0),
-        round: round_to_core(Some(vote.vote.round)),
-        value: value_to_core(vote.vote.block),
-        kind: kind_to_core(vote.vote.kind),
-        validator: Addr(vote.vote.validator),
+        epoch: vote.epoch,
+        height: CoreHeight(vote.height.0),
+        round: round_to_core(Some(vote.round)),
+        value: value_to_core(vote.block),
+        kind: kind_to_core(vote.kind),
+        validator: Addr(vote.validator),
     };
-    CoreSignedVote::new(message, vote.signature)
+    CoreSignedVote::new(message, signed.signature)
 }
 
 pub(super) fn bare_vote_from_core(vote: &CoreVote) -> Vote {
@@ -84,14 +89,14 @@ pub(super) fn bare_vote_from_core(vote: &CoreVote) -> Vote {
     }
 }
 
-pub(super) fn vote_from_core(vote: &CoreSignedVote) -> SignedVote {
+pub(super) fn vote_from_core(signed: &CoreSignedVote) -> SignedVote {
     SignedVote {
-        vote: bare_vote_from_core(&vote.message),
-        signature: vote.signature,
+        vote: bare_vote_from_core(&signed.message),
+        signature: signed.signature,
     }
 }
 
-pub(super) fn proposal_to_core(proposal: &SignedProposal) -> CoreSignedProposal {
+pub(super) fn proposal_to_core(signed: &SignedProposal) -> CoreSignedProposal {
     let Proposal {
         epoch,
         height,
@@ -99,7 +104,8 @@ pub(super) fn proposal_to_core(proposal: &SignedProposal) -> CoreSignedProposal 
         block,
         valid_round,
         proposer,
-    } = proposal.proposal;
+    } = signed.proposal;
+
     let message = CoreProposal {
         epoch,
         height: CoreHeight(height.0),
@@ -108,7 +114,7 @@ pub(super) fn proposal_to_core(proposal: &SignedProposal) -> CoreSignedProposal 
         valid_round: round_to_core(valid_round),
         proposer: Addr(proposer),
     };
-    CoreSignedProposal::new(message, proposal.signature)
+    CoreSignedProposal::new(message, signed.signature)
 }
 
 pub(super) fn bare_proposal_from_core(proposal: &CoreProposal) -> Proposal {
@@ -122,10 +128,10 @@ pub(super) fn bare_proposal_from_core(proposal: &CoreProposal) -> Proposal {
     }
 }
 
-pub(super) fn proposal_from_core(proposal: &CoreSignedProposal) -> SignedProposal {
+pub(super) fn proposal_from_core(signed: &CoreSignedProposal) -> SignedProposal {
     SignedProposal {
-        proposal: bare_proposal_from_core(&proposal.message),
-        signature: proposal.signature,
+        proposal: bare_proposal_from_core(&signed.message),
+        signature: signed.signature,
     }
 }
 
@@ -154,7 +160,7 @@ pub(super) fn polka_from_core(
         signatures: certificate
             .polka_signatures
             .iter()
-            .map(|s| (s.address.0, s.signature))
+            .map(|prevote| (prevote.address.0, prevote.signature))
             .collect(),
     }
 }
@@ -162,25 +168,24 @@ pub(super) fn polka_from_core(
 pub(super) fn round_certificate_to_core(
     certificate: &RoundCertificate,
 ) -> bft_types::RoundCertificate<Ctx> {
+    let cert_type = match certificate.kind {
+        RoundCertificateKind::Skip => RoundCertificateType::Skip,
+        RoundCertificateKind::Precommit => RoundCertificateType::Precommit,
+    };
+    let round_signatures = certificate.signatures.iter().map(|vote| {
+        bft_types::RoundSignature::new(
+            kind_to_core(vote.kind),
+            value_to_core(vote.block),
+            Addr(vote.validator),
+            vote.signature,
+        )
+    });
+
     bft_types::RoundCertificate {
         height: CoreHeight(certificate.height.0),
         round: round_to_core(Some(certificate.round)),
-        cert_type: match certificate.kind {
-            RoundCertificateKind::Skip => RoundCertificateType::Skip,
-            RoundCertificateKind::Precommit => RoundCertificateType::Precommit,
-        },
-        round_signatures: certificate
-            .signatures
-            .iter()
-            .map(|s| {
-                bft_types::RoundSignature::new(
-                    kind_to_core(s.kind),
-                    value_to_core(s.block),
-                    Addr(s.validator),
-                    s.signature,
-                )
-            })
-            .collect(),
+        cert_type,
+        round_signatures: round_signatures.collect(),
     }
 }
 
@@ -188,24 +193,26 @@ pub(super) fn round_certificate_from_core(
     epoch: Epoch,
     certificate: &bft_types::RoundCertificate<Ctx>,
 ) -> RoundCertificate {
+    let kind = match certificate.cert_type {
+        RoundCertificateType::Skip => RoundCertificateKind::Skip,
+        RoundCertificateType::Precommit => RoundCertificateKind::Precommit,
+    };
+    let signatures = certificate
+        .round_signatures
+        .iter()
+        .map(|vote| RoundSignature {
+            kind: kind_from_core(vote.vote_type),
+            block: value_from_core(&vote.value_id),
+            validator: vote.address.0,
+            signature: vote.signature,
+        });
+
     RoundCertificate {
         epoch,
         height: Height(certificate.height.0),
         round: some_round(certificate.round),
-        kind: match certificate.cert_type {
-            RoundCertificateType::Skip => RoundCertificateKind::Skip,
-            RoundCertificateType::Precommit => RoundCertificateKind::Precommit,
-        },
-        signatures: certificate
-            .round_signatures
-            .iter()
-            .map(|s| RoundSignature {
-                kind: kind_from_core(s.vote_type),
-                block: value_from_core(&s.value_id),
-                validator: s.address.0,
-                signature: s.signature,
-            })
-            .collect(),
+        kind,
+        signatures: signatures.collect(),
     }
 }
 
@@ -221,11 +228,12 @@ pub(super) fn commit_from_core(
         signatures: certificate
             .commit_signatures
             .iter()
-            .map(|s| (s.address.0, s.signature))
+            .map(|precommit| (precommit.address.0, precommit.signature))
             .collect(),
     }
 }
 
+/// Converts a timer. Returns `None` for the driver's own timers, which the library does not know.
 pub(super) fn timer_to_core(kind: TimerKind, round: Round) -> Option<Timeout> {
     let kind = match kind {
         TimerKind::Propose => TimeoutKind::Propose,
@@ -244,8 +252,8 @@ pub(super) fn timer_to_core(kind: TimerKind, round: Round) -> Option<Timeout> {
     Some(Timeout::new(round_to_core(Some(round)), kind))
 }
 
-/// Returns the timer for a timeout of the core. The core asks for a finalisation timer only when blocks have a target
-/// time, which the blocks of this chain have not.
+/// Converts a timeout. Returns `None` for the finalisation timeout, which the library sets only for
+/// a height with a target block time. No height of this chain has one.
 pub(super) fn timer_from_core(timeout: Timeout) -> Option<(TimerKind, Round)> {
     let kind = match timeout.kind {
         TimeoutKind::Propose => TimerKind::Propose,
@@ -257,7 +265,8 @@ pub(super) fn timer_from_core(timeout: Timeout) -> Option<(TimerKind, Round)> {
     Some((kind, some_round(timeout.round)))
 }
 
-/// Returns the core's input for a record; none for the bytes of a block and for seals.
+/// Converts a log entry to the library's input. Returns `None` for the bytes of a block and for a
+/// seal, which concern only the driver.
 pub(super) fn entry_to_core(height: Height, entry: &LogEntry) -> Option<Input<Ctx>> {
     Some(match entry {
         LogEntry::Vote(vote) => Input::Vote(vote_to_core(vote)),
@@ -281,7 +290,8 @@ pub(super) fn entry_to_core(height: Height, entry: &LogEntry) -> Option<Input<Ct
     })
 }
 
-/// Returns the record of an input that the core wants logged; none for inputs that it never logs.
+/// Converts an input that the library wants logged. Returns `None` for the kinds of input that the
+/// library never logs, and for which the log therefore has no format.
 pub(super) fn entry_from_core(epoch: Epoch, input: &Input<Ctx>) -> Option<LogEntry> {
     Some(match input {
         Input::Vote(vote) => LogEntry::Vote(vote_from_core(vote)),
@@ -293,15 +303,16 @@ pub(super) fn entry_from_core(epoch: Epoch, input: &Input<Ctx>) -> Option<LogEnt
             block: value.value.0,
             valid: value.validity.is_valid(),
         }),
-        Input::TimeoutElapsed(timeout) => LogEntry::Timeout {
-            kind: match timeout.kind {
+        Input::TimeoutElapsed(timeout) => {
+            let kind = match timeout.kind {
                 TimeoutKind::Propose => StepTimer::Propose,
                 TimeoutKind::Prevote => StepTimer::Prevote,
                 TimeoutKind::Precommit => StepTimer::Precommit,
                 TimeoutKind::Rebroadcast | TimeoutKind::FinalizeHeight(_) => return None,
-            },
-            round: some_round(timeout.round),
-        },
+            };
+            let round = some_round(timeout.round);
+            LogEntry::Timeout { kind, round }
+        }
         Input::PolkaCertificate(certificate) => {
             LogEntry::Polka(polka_from_core(epoch, certificate))
         }

@@ -1,8 +1,13 @@
-//! The core and its `Context`: the only module that depends on the consensus library.
+//! The adapter to Malachite, the Tendermint library. No other module depends on that library.
 //!
-//! [`core::Core`] decides one height under one epoch and is dropped after it, so no state can leak from one height
-//! into the next, or from one epoch into another. The core orders block hashes (`ProposalAndParts` with the hash as
-//! the value); the bytes of a block travel beside the signed proposal, and the driver handles them.
+//! The library is generic over a `Context`, which names the application's types for heights, votes,
+//! proposals and validators. This file defines those types, [`convert`] translates between them and
+//! this crate's own, and [`core::Core`] runs the library.
+//!
+//! A core decides one height in one epoch and is then dropped, so no state can leak into the next
+//! height or epoch. The value on which it decides is a block's hash (in the library's
+//! `ProposalAndParts` mode). The block's bytes travel with the signed proposal, and only the driver
+//! handles them.
 
 mod convert;
 pub(crate) mod core;
@@ -15,7 +20,7 @@ use bft_types::{
     SignedExtension, SigningScheme, Validator, ValidatorSet, Value, Vote, VoteType, VotingPower,
 };
 
-/// Address of a validator: its key.
+/// A validator's address in the library, which is its public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Addr(pub(crate) PublicKey);
 
@@ -27,7 +32,7 @@ impl fmt::Display for Addr {
 
 impl Address for Addr {}
 
-/// A height, in the form that the core requires.
+/// A height, as the library sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CoreHeight(pub(crate) u64);
 
@@ -54,7 +59,7 @@ impl Height for CoreHeight {
     }
 }
 
-/// The value that the core orders: the hash of a block.
+/// The value on which the library decides: the hash of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BlockId(pub(crate) Hash);
 
@@ -72,7 +77,7 @@ impl Value for BlockId {
     }
 }
 
-/// Ed25519 with the keys of `common`.
+/// The signing scheme: Ed25519, with the key and signature types of [`axolotl_common`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ed25519;
 
@@ -101,7 +106,7 @@ impl SigningScheme for Ed25519 {
     }
 }
 
-/// A vote, in the form that the core requires.
+/// An unsigned vote, as the library sees it. Vote extensions are not used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CoreVote {
     pub(crate) epoch: Epoch,
@@ -150,13 +155,14 @@ impl Vote<Ctx> for CoreVote {
     }
 }
 
-/// A proposal, in the form that the core requires.
+/// An unsigned proposal, as the library sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CoreProposal {
     pub(crate) epoch: Epoch,
     pub(crate) height: CoreHeight,
     pub(crate) round: Round,
     pub(crate) value: BlockId,
+    /// The round of the proof-of-lock if the block is proposed again, or nil for a new block.
     pub(crate) valid_round: Round,
     pub(crate) proposer: Addr,
 }
@@ -187,7 +193,7 @@ impl Proposal<Ctx> for CoreProposal {
     }
 }
 
-/// Blocks are not sent in parts.
+/// A placeholder for the library's proposal parts. Blocks are always sent whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NoPart;
 
@@ -201,7 +207,7 @@ impl ProposalPart<Ctx> for NoPart {
     }
 }
 
-/// One validator; all have equal voting power.
+/// A validator, as the library sees it. All validators have the same voting power.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CoreValidator(pub(crate) Addr);
 
@@ -219,7 +225,7 @@ impl Validator<Ctx> for CoreValidator {
     }
 }
 
-/// The validators in the order in which they propose.
+/// The validators of one height, in the order in which they propose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CoreValidators(pub(crate) std::sync::Arc<[CoreValidator]>);
 
@@ -241,8 +247,10 @@ impl ValidatorSet<Ctx> for CoreValidators {
     }
 }
 
-/// The part of every vote and proposal that the core does not know: the epoch. The chain is added in
-/// [`crate::signatures`], where the bytes to sign are made.
+/// The library's `Context`, which creates votes and proposals.
+///
+/// The library knows nothing of epochs, so the context adds the epoch to each message. The chain's
+/// identity is added later, when [`crate::signatures`] builds the bytes to sign.
 #[derive(Clone, Debug)]
 pub(crate) struct Ctx {
     pub(crate) epoch: Epoch,
@@ -267,6 +275,7 @@ impl Context for Ctx {
         _: CoreHeight,
         round: Round,
     ) -> &'a CoreValidator {
+        // The validators are already in this height's order, so the height is not needed.
         let round = usize::try_from(round.as_u32().unwrap_or(0)).unwrap_or(0);
         &validators.0[round % validators.0.len()]
     }

@@ -13,7 +13,7 @@ fn drain(credit: &mut BlockCredit, now: Now) -> u32 {
 }
 
 #[test]
-fn the_credit_refills_by_one_block_a_pause_up_to_its_size() {
+fn the_credit_refills_by_one_block_per_pause_up_to_its_maximum() {
     let mut credit = BlockCredit::new(PAUSE);
     for (ms, blocks) in [(0, 120), (249, 0), (250, 1), (10_250, 40), (900_000, 120)] {
         let now = Duration::from_millis(ms);
@@ -29,7 +29,7 @@ fn blocks_beyond_the_credit_leave_no_debt() {
 }
 
 #[test]
-fn only_an_unbroken_run_of_futile_pauses_refills_the_credit() {
+fn only_consecutive_pauses_without_late_arrivals_refill_the_whole_credit() {
     let ms = Duration::from_millis;
     for (case, length, quiet, is_futile) in [
         ("an arrival at its start", 250, Some(245), true),

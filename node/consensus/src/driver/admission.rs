@@ -1,79 +1,99 @@
-//! Admission of messages.
+//! Admission of messages: whether a message is authentic, and whether gossip should forward it.
+//!
+//! Any peer can send or replay messages, and verifying signatures and hashing blocks is expensive.
+//! So cheap checks come first, and a message that is of no use is not verified at all.
 
-use axolotl_common::{Hash, Round};
+use axolotl_common::Round;
 use bytes::Bytes;
 
 use super::{
-    Driver, Phase,
+    Driver, ProposalKey,
     checks::{MAX_ROUNDS_AHEAD, MAX_SIGNED_PER_ROUND},
 };
 use crate::{
     epoch::{Standing, standing},
-    input::BlockSummary,
     message::{Message, Payload, Proposal, SignedProposal},
 };
 
-/// Bytes of one proposer that are hashed in a round which does not need them, in multiples of the largest block: one more than
-/// the buffer of future heights keeps. A validator can sign any number of such proposals, and votes wait while they are hashed.
+/// Limits the bytes that are hashed during one round for one proposer's blocks of other rounds and
+/// heights, in multiples of the maximum block size. A validator can sign any number of such
+/// proposals, and votes wait while they are hashed.
+///
+/// The limit is one more than the number of large blocks that the buffer of future messages keeps.
 const MAX_HASHED_BLOCKS: usize = 3;
 
-/// Returns whether a message is authenticated before it is used. Those of other epochs cannot be. Of a decided height only votes
-/// are still of use; any peer can replay its certificates and blocks, which are costly to check.
-pub(super) fn is_authenticated(standing: Standing, message: &Message) -> bool {
-    match standing {
+/// Returns whether a message is authenticated before it is used.
+pub(super) fn is_authenticated(position: Standing, message: &Message) -> bool {
+    match position {
+        // The driver knows only the validators of the current epoch.
         Standing::LowerEpoch | Standing::NewerEpoch => false,
+        // A vote for a decided height still shows that its author is alive. The certificates and
+        // blocks of such a height are useless, expensive to check, and can be replayed by any peer.
         Standing::Past => matches!(message.payload, Payload::Vote(_)),
         Standing::Current | Standing::Future | Standing::FarFuture => true,
     }
 }
 
-/// Judgement of a message before it is used, for the gossip layer that forwards messages and scores peers.
+/// What the gossip layer should do with a message, and with the peer that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// The message is authentic and of use: forward it.
+    /// The message is authentic and useful. Forward it.
     Accept,
-    /// The message is of no use here, or this node cannot judge it: do not forward, blame nobody.
+    /// The message is of no use here, or this node cannot verify it. Drop it without a penalty.
     Ignore(&'static str),
-    /// No honest node sends this message: do not forward, blame the sender.
+    /// No honest node sends this message. Drop it, and penalise the sender.
     Reject(&'static str),
 }
 
 impl Driver {
-    /// Judges a message without using it. Valid signatures are remembered, so a later [`Driver::step`] with the same
-    /// message does not check them again.
+    /// Decides whether gossip should forward a message, without passing the message to the core.
+    ///
+    /// Valid signatures are cached, so a later [`Driver::step`] with the same message does not
+    /// verify them again.
     pub fn judge(&mut self, message: &Message) -> Admission {
-        match self.classify(message) {
-            (Some(Standing::Current | Standing::Future), admission) => admission,
-            (Some(standing), Admission::Accept) => Admission::Ignore(match standing {
-                Standing::LowerEpoch => "of a superseded epoch",
-                Standing::NewerEpoch => "of an unknown newer epoch",
-                Standing::Past => "about a height that is decided",
-                _ => "about a height far ahead",
-            }),
-            (_, admission) => admission,
+        let (position, admission) = self.classify(message);
+        let (Some(position), Admission::Accept) = (position, admission) else {
+            return admission;
+        };
+
+        match position {
+            Standing::Current | Standing::Future => Admission::Accept,
+            Standing::LowerEpoch => Admission::Ignore("of a superseded epoch"),
+            Standing::NewerEpoch => Admission::Ignore("of an unknown newer epoch"),
+            Standing::Past => Admission::Ignore("about a height that is decided"),
+            Standing::FarFuture => Admission::Ignore("about a height far ahead"),
         }
     }
 
-    /// Returns whether an admitted message is a vote for the only block that was proposed in its round. Others get it
-    /// from its author. Any other vote may contradict one that its author sent to them: they need a copy.
+    /// Returns whether an admitted message is a vote for the only block proposed in its round.
+    ///
+    /// Such a vote need not be relayed, because the other validators get it from its author. Any
+    /// other vote may contradict one that its author sent to them, so they need a copy as evidence.
     pub fn is_expected(&self, message: &Message) -> bool {
         let (Payload::Vote(signed), Some(current)) = (&message.payload, &self.current) else {
             return false;
         };
         let vote = &signed.vote;
-        let is_only = |block: Hash| {
-            // Without an entry the proposal is this node's own.
-            let proposed = current.signed.get(&vote.round);
-            current.bodies.get(&block).is_some() && proposed.is_none_or(|known| *known == [block])
+        let Some(block) = vote.block else {
+            return false;
         };
-        vote.height == current.start.height && vote.block.is_some_and(is_only)
+        if vote.height != current.start.height || current.bodies.get(&block).is_none() {
+            return false;
+        }
+
+        // Only received proposals are listed. A known block in a round without any is taken to be
+        // this node's own proposal.
+        let proposed_hashes = current.signed.get(&vote.round);
+        proposed_hashes.is_none_or(|hashes| *hashes == [block])
     }
 
-    /// Returns whether a message can do without relays if its author reaches every peer: a vote, or the first proposal of a
-    /// height while every validator votes. One that does not may be left out by the proposer.
+    /// Returns whether a message needs no relaying, provided that its author is connected to every
+    /// validator.
     pub fn may_send_directly(&self, message: &Message) -> bool {
         match &message.payload {
             Payload::Vote(_) => true,
+            // If a validator has not voted lately, the proposer may be leaving it out. That
+            // validator then depends on relays for the block.
             Payload::Proposal { .. } => {
                 message.round() == Round(0) && self.attendance.is_complete_below(message.height())
             }
@@ -81,49 +101,43 @@ impl Driver {
         }
     }
 
-    /// Returns the standing of a message, and whether it is authentic; see [`is_authenticated`].
+    /// Returns how a message relates to the current epoch and height, and the result of its checks.
+    ///
+    /// A message that is exempt from authentication is accepted unchecked, so the caller must not
+    /// trust its contents. See [`is_authenticated`].
     pub(super) fn classify(&mut self, message: &Message) -> (Option<Standing>, Admission) {
         let Some(current) = &self.current else {
             return (None, Admission::Ignore("no height in progress"));
         };
-        let ours = (current.committee.epoch(), current.start.height);
-        let standing = standing(ours, (message.epoch(), message.height()));
-        let admission = match is_authenticated(standing, message) {
-            true => self.authenticate(standing, message),
-            false => Admission::Accept,
+
+        let own_position = (current.committee.epoch(), current.start.height);
+        let position = standing(own_position, (message.epoch(), message.height()));
+        let admission = if is_authenticated(position, message) {
+            self.authenticate(position, message)
+        } else {
+            Admission::Accept
         };
-        (Some(standing), admission)
+        (Some(position), admission)
     }
 
-    fn authenticate(&mut self, standing: Standing, message: &Message) -> Admission {
+    /// Checks that a message of the current epoch is signed by that epoch's validators.
+    fn authenticate(&mut self, position: Standing, message: &Message) -> Admission {
         let Some(current) = &self.current else {
             return Admission::Ignore("no height in progress");
         };
         let committee = &current.committee;
+
         if let Some(author) = message.author()
             && !committee.contains(author)
         {
             return Admission::Reject("author is not a validator of the epoch");
         }
-        let good = match &message.payload {
-            Payload::Vote(vote) => self.signer.verify_vote(vote),
+
+        let has_valid_signatures = match &message.payload {
             Payload::Proposal { proposal, block } => {
-                if standing == Standing::Current
-                    && *committee.proposer(proposal.proposal.round) != proposal.proposal.proposer
-                {
-                    // A peer at an earlier height relays it in good faith: it cannot know the proposer yet.
-                    return Admission::Ignore("not the proposer of the round");
-                }
-                if !self.signer.verify_proposal(proposal) {
-                    return Admission::Reject("signature does not hold");
-                }
-                return match self.check_place(standing, proposal) {
-                    // Only its height is used.
-                    Admission::Accept if standing == Standing::FarFuture => Admission::Accept,
-                    Admission::Accept => self.admit_body(standing, proposal, block),
-                    refused => refused,
-                };
+                return self.admit_proposal(position, proposal, block);
             }
+            Payload::Vote(vote) => self.signer.verify_vote(vote),
             Payload::Polka(certificate) => {
                 committee.verify_polka(&self.signer, certificate).is_ok()
             }
@@ -134,107 +148,163 @@ impl Driver {
                 committee.verify_commit(&self.signer, certificate).is_ok()
             }
         };
-        if good {
+
+        if has_valid_signatures {
             Admission::Accept
         } else {
             Admission::Reject("signature does not hold")
         }
     }
 
-    /// Checks the block of an authentic proposal, within [`MAX_HASHED_BLOCKS`] unless the present round needs it.
-    fn admit_body(
+    /// Checks the proposer, the signature, the round and the block of a proposal, in that order.
+    fn admit_proposal(
         &mut self,
-        standing: Standing,
+        position: Standing,
         signed: &SignedProposal,
         bytes: &Bytes,
+    ) -> Admission {
+        let proposal = &signed.proposal;
+        let is_current_height = position == Standing::Current;
+
+        // The order of proposers depends on the previous block. A peer at an earlier height does
+        // not know that order and relays the proposal in good faith, so the peer is not penalised.
+        if is_current_height && self.proposer_of(proposal.round) != Some(proposal.proposer) {
+            return Admission::Ignore("not the proposer of the round");
+        }
+
+        if !self.signer.verify_proposal(signed) {
+            return Admission::Reject("signature does not hold");
+        }
+
+        // A proposal this far ahead is not kept. It only shows that this node is behind, so its
+        // block is not worth hashing.
+        if position == Standing::FarFuture {
+            return Admission::Accept;
+        }
+
+        if is_current_height {
+            let admission = self.check_round_limits(proposal);
+            if admission != Admission::Accept {
+                return admission;
+            }
+        }
+
+        self.admit_body(proposal, bytes, is_current_height)
+    }
+
+    /// Checks that a proposal of the current height is for a round near the current one, and that
+    /// its proposer has not already signed two other blocks for that round.
+    fn check_round_limits(&self, proposal: &Proposal) -> Admission {
+        let Some(current) = &self.current else {
+            return Admission::Accept;
+        };
+
+        let current_round = current.core.round().unwrap_or_default();
+        if proposal.round.0.saturating_sub(current_round.0) > MAX_ROUNDS_AHEAD {
+            return Admission::Ignore("of a round far ahead");
+        }
+
+        // A block for which a quorum has voted is always admitted, because it may be decided.
+        let is_within_limit = current.signed.get(&proposal.round).is_none_or(|hashes| {
+            hashes.len() < MAX_SIGNED_PER_ROUND || hashes.contains(&proposal.block)
+        });
+        if !is_within_limit && !current.core.is_backed(&proposal.block) {
+            return Admission::Ignore("its proposer signed two other blocks of this round");
+        }
+
+        Admission::Accept
+    }
+
+    /// Checks the block of an authentic proposal. A block that the current round does not need is
+    /// hashed only within its proposer's allowance, [`MAX_HASHED_BLOCKS`].
+    fn admit_body(
+        &mut self,
+        proposal: &Proposal,
+        bytes: &Bytes,
+        is_current_height: bool,
     ) -> Admission {
         let Some(current) = &self.current else {
             return Admission::Ignore("no height in progress");
         };
-        let (proposal, round) = (&signed.proposal, current.core.round().unwrap_or_default());
-        // A replay is free: any peer could else use up an honest proposer's share.
-        let id = (proposal.round, proposal.block, proposal.valid_round);
-        let held = current.bodies.get(&proposal.block);
-        if standing == Standing::Current
-            && current.fed.contains(&id)
-            && held.is_some_and(|body| body.bytes == bytes)
-        {
+        let current_round = current.core.round().unwrap_or_default();
+
+        // An exact copy of an admitted proposal is not charged to the allowance. Otherwise any peer
+        // could use up the allowance of an honest proposer by replaying its proposals.
+        let known_body = current.bodies.get(&proposal.block);
+        let is_duplicate = is_current_height
+            && current.fed.contains(&ProposalKey::of(proposal))
+            && known_body.is_some_and(|body| body.bytes == bytes);
+        if is_duplicate {
             return Admission::Accept;
         }
-        // A record may raise the limit for a later height, or have lowered it after the height of the peer that relays.
-        let may_fit_elsewhere =
-            standing != Standing::Current || bytes.len() <= self.highest_block_limit;
-        if bytes.len() > self.config.max_block_bytes && may_fit_elsewhere {
+
+        // An oversized block need not be the sender's fault. An epoch record may raise the size
+        // limit for a later height, or the sender may still be at a height with a higher limit.
+        let is_oversized = bytes.len() > self.config.max_block_bytes;
+        let may_fit_another_limit = !is_current_height || bytes.len() <= self.highest_block_limit;
+        if is_oversized && may_fit_another_limit {
             return Admission::Ignore("larger than the limit of this node's height");
         }
-        let is_needed = standing == Standing::Current
-            && (proposal.round == round || current.core.is_backed(&proposal.block));
-        let mut hashed = match current.hashed.get(&proposal.proposer) {
-            Some((during, hashed)) if *during == round => *hashed,
+
+        // Charge the allowance, unless the block is needed now or its hash is already cached.
+        let is_needed_now = is_current_height
+            && (proposal.round == current_round || current.core.is_backed(&proposal.block));
+        let mut hashed_bytes = match current.hashed.get(&proposal.proposer) {
+            Some((round, hashed_bytes)) if *round == current_round => *hashed_bytes,
             _ => 0,
         };
-        if !is_needed && self.summaries.cached(bytes).is_none() {
-            if hashed >= MAX_HASHED_BLOCKS * self.config.max_block_bytes {
+        if !is_needed_now && self.summaries.cached(bytes).is_none() {
+            if hashed_bytes >= MAX_HASHED_BLOCKS * self.config.max_block_bytes {
                 return Admission::Ignore("its proposer sent too many blocks of other rounds");
             }
-            hashed += bytes.len();
+            hashed_bytes += bytes.len();
         }
-        // Bytes that are not the block count against the peer, not the proposer.
-        let admission = self.check_body(signed, bytes);
-        if let (Admission::Accept, Some(current)) = (admission, &mut self.current) {
-            current.hashed.insert(proposal.proposer, (round, hashed));
-        } else if standing == Standing::Current {
-            self.note_other_bytes(proposal, bytes);
+
+        // The charge is stored only if the block is accepted. Any relaying peer can replace the
+        // bytes, so wrong bytes count against that peer and not against the proposer.
+        let admission = self.check_body(proposal, bytes);
+        if admission == Admission::Accept
+            && let Some(current) = &mut self.current
+        {
+            current
+                .hashed
+                .insert(proposal.proposer, (current_round, hashed_bytes));
+        } else if is_current_height {
+            self.note_if_wrong_body(proposal, bytes);
         }
         admission
     }
 
-    /// Records that the signature of a round's proposer came with bytes that are not the block. Who exchanged them is
-    /// unknown; the proposer is at fault if the block does not come from anybody within the round.
-    fn note_other_bytes(&mut self, proposal: &Proposal, bytes: &Bytes) {
-        let is_block = |summary: BlockSummary| summary.hash == proposal.block;
-        let arrived = self.summaries.of(bytes).is_some_and(is_block);
-        if let Some(current) = self.current.as_mut().filter(|_| !arrived) {
-            let round = current.core.round().unwrap_or_default();
-            if proposal.round.0.saturating_sub(round.0) <= MAX_ROUNDS_AHEAD {
-                current.unmatched.insert(proposal.round);
-            }
+    /// Records a rejected proposal of the current height, if its bytes are not the proposed block.
+    ///
+    /// It is unknown who replaced the bytes. The proposer is blamed only if no peer delivers the
+    /// real block before the round ends.
+    fn note_if_wrong_body(&mut self, proposal: &Proposal, bytes: &Bytes) {
+        let summary = self.summaries.of(bytes);
+        if summary.is_some_and(|summary| summary.hash == proposal.block) {
+            return;
         }
-    }
-
-    /// Checks that the proposal can be accepted: its round is near the present one, and its proposer has not signed
-    /// two other blocks in that round.
-    fn check_place(&self, standing: Standing, signed: &SignedProposal) -> Admission {
-        let (Standing::Current, Some(current)) = (standing, &self.current) else {
-            return Admission::Accept;
+        let Some(current) = &mut self.current else {
+            return;
         };
-        let proposal = &signed.proposal;
-        let round = current.core.round().unwrap_or_default();
-        if proposal.round.0.saturating_sub(round.0) > MAX_ROUNDS_AHEAD {
-            return Admission::Ignore("of a round far ahead");
+
+        let current_round = current.core.round().unwrap_or_default();
+        if proposal.round.0.saturating_sub(current_round.0) <= MAX_ROUNDS_AHEAD {
+            current.unmatched.insert(proposal.round);
         }
-        let has_room = current.signed.get(&proposal.round).is_none_or(|signed| {
-            signed.len() < MAX_SIGNED_PER_ROUND || signed.contains(&proposal.block)
-        });
-        if !has_room && !current.core.is_backed(&proposal.block) {
-            return Admission::Ignore("its proposer signed two other blocks of this round");
-        }
-        Admission::Accept
     }
 
-    /// Checks that the bytes are the proposed block and that its builder is the right one: the proposer, where the
-    /// block is proposed for the first time.
-    fn check_body(&mut self, proposal: &SignedProposal, bytes: &Bytes) -> Admission {
-        let proposal = &proposal.proposal;
+    /// Checks that the bytes are the proposed block, and that its header agrees with the proposal.
+    fn check_body(&mut self, proposal: &Proposal, bytes: &Bytes) -> Admission {
         if bytes.len() > self.config.max_block_bytes {
             return Admission::Reject("block is too large");
         }
-        if proposal
-            .valid_round
-            .is_some_and(|valid| valid >= proposal.round)
+        if let Some(valid_round) = proposal.valid_round
+            && valid_round >= proposal.round
         {
             return Admission::Reject("valid round is not an earlier one");
         }
+
         let Some(summary) = self.summaries.of(bytes) else {
             return Admission::Reject("block is malformed");
         };
@@ -244,21 +314,20 @@ impl Driver {
         if summary.height != proposal.height {
             return Admission::Reject("block is of another height");
         }
-        let builder_fits = match (proposal.valid_round, &self.current) {
-            (None, _) => summary.builder == proposal.proposer,
-            (Some(_), Some(current)) => current.committee.contains(&summary.builder),
-            (Some(_), None) => false,
+
+        // A new block must name its proposer as the builder. A block that is proposed again from an
+        // earlier round may have been built by any validator.
+        let has_valid_builder = if proposal.valid_round.is_none() {
+            summary.builder == proposal.proposer
+        } else {
+            self.current
+                .as_ref()
+                .is_some_and(|current| current.committee.contains(&summary.builder))
         };
-        if !builder_fits {
+        if !has_valid_builder {
             return Admission::Reject("builder of the block is not its proposer");
         }
-        Admission::Accept
-    }
 
-    /// Returns whether messages of the present height are buffered instead of used.
-    pub(super) fn is_held(&self) -> bool {
-        self.current
-            .as_ref()
-            .is_some_and(|current| matches!(current.phase, Phase::Held(_)))
+        Admission::Accept
     }
 }

@@ -1,4 +1,11 @@
-//! Building and proposing blocks of this node, and waiting for a heavy one.
+//! Building and proposing this node's blocks, and the heavy rounds of any leader.
+//!
+//! When the core asks for a block, the driver may first let transactions *gather* for a short time.
+//! It then requests the block with [`Effect::BuildBlock`], and proposes the result if the core
+//! still waits for it. One block is built at a time.
+//!
+//! A *heavy round* is a round 0 with longer timeouts, in which the leader proposes a block with one
+//! slow transaction. [`crate::heavy`] limits how often that happens.
 
 use axolotl_common::{Hash, Height, PublicKey, Round};
 use bytes::Bytes;
@@ -14,40 +21,51 @@ use crate::{
     mutant,
 };
 
-/// While only heavy transactions wait, the leader delays each empty block by one part in this many of the propose timeout. It
-/// cannot rest: the others take those transactions for ordinary work, and would replace it.
-const IDLE_PARTS: u32 = 3;
+/// While only heavy transactions wait, the leader delays each empty block by up to the propose
+/// timeout divided by this number. The leader cannot simply stay idle: the other validators take
+/// those transactions for ordinary work, and would replace a leader that proposes nothing.
+const EMPTY_BLOCK_DELAY_DIVISOR: u32 = 3;
 
 impl Driver {
-    /// Builds a block for a round of which this node is the proposer: at once, or after a gathering time.
+    /// Handles the core's request for a block to propose. The build starts at once, or after a
+    /// delay in which transactions gather.
     pub(super) fn build(&mut self, round: Round) {
         let Some(current) = &mut self.current else {
             return;
         };
         current.building = Some(round);
-        if self.logged.is_some() {
+
+        // The log may contain the proposal for this round. If it does not, the block is requested
+        // again at the end of the replay.
+        if self.is_replaying() {
             return;
         }
-        let mut left = self.pace.left(self.now);
+
+        let mut delay = self.pace.left(self.now);
         if self.only_heavy {
-            let longest = timeout(&self.config.timing, TimerKind::Propose, round) / IDLE_PARTS;
-            left = left.max(self.heavy.pause_left(self.now).min(longest));
+            // Until the next heavy round is allowed, every block will be empty. Slow those down.
+            let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, round);
+            let max_delay = propose_timeout / EMPTY_BLOCK_DELAY_DIVISOR;
+            let until_heavy_round = self.heavy.pause_left(self.now);
+            delay = delay.max(until_heavy_round.min(max_delay));
         }
-        if round == Round(0) && !left.is_zero() {
-            self.set_timer(TimerKind::Gather, round, left);
+
+        if round == Round(0) && !delay.is_zero() {
+            self.set_timer(TimerKind::Gather, round, delay);
         } else {
             self.start_build(round);
         }
     }
 
-    /// Builds the block for which transactions have gathered, if its round still waits for one.
+    /// Ends the delay in which transactions gather, and builds the block if it is still needed.
     pub(super) fn gathered(&mut self, round: Round) {
-        let building = self.current.as_ref().and_then(|current| current.building);
-        if building == Some(round) {
+        let awaited_round = self.current.as_ref().and_then(|current| current.building);
+        if awaited_round == Some(round) {
             self.start_build(round);
         }
     }
 
+    /// Requests a block, unless one from an earlier round is being built or waits to be proposed.
     fn start_build(&mut self, round: Round) {
         let successor = self.successor();
         let Some(current) = &mut self.current else {
@@ -56,32 +74,34 @@ impl Driver {
         if current.build.is_some() || current.built.is_some() {
             return;
         }
+
         current.build = Some(round);
         self.pace.started(self.now);
+
+        let height = current.start.height;
         self.out.push(Effect::BuildBlock {
-            height: current.start.height,
+            height,
             round,
             budget: self.budget.in_round(round),
-            allows_heavy: round == Round(0) && self.heavy.may_lead(self.now, current.start.height),
+            allows_heavy: round == Round(0) && self.heavy.may_lead(self.now, height),
+            // The `Validator` that owns this driver fills in the pending epoch record, if any.
             record: None,
             successor,
         });
     }
 
-    /// Ends the delay of an empty block when ordinary work arrives.
-    pub(super) fn note_only_heavy(&mut self, only_heavy: bool) {
-        self.only_heavy = only_heavy;
-        if !only_heavy
-            && self
-                .timers
-                .contains(&self.timer_id(TimerKind::Gather, Round(0)))
-        {
+    /// Records whether all waiting transactions are heavy. As soon as ordinary work arrives, this
+    /// builds the block that was delayed because it would have been empty.
+    pub(super) fn note_only_heavy(&mut self, has_only_heavy_work: bool) {
+        self.only_heavy = has_only_heavy_work;
+
+        if !has_only_heavy_work && self.is_timer_set(TimerKind::Gather, Round(0)) {
             self.cancel_timer(TimerKind::Gather, Round(0));
             self.gathered(Round(0));
         }
     }
 
-    /// Extends round 0 for its proposer's heavy block.
+    /// Extends round 0 for the heavy block that `builder` has announced, if it is the leader.
     pub(super) fn start_heavy_round(
         &mut self,
         height: Height,
@@ -90,74 +110,97 @@ impl Driver {
         let Some(current) = &self.current else {
             return Ok(());
         };
-        if current.start.height != height
-            || *current.committee.proposer(Round(0)) != builder
-            || !matches!(current.phase, Phase::Idle | Phase::Running)
-            || !self.heavy.may_follow(self.now, height)
-        {
+
+        let is_from_current_leader =
+            current.start.height == height && *current.committee.proposer(Round(0)) == builder;
+        let is_open = matches!(current.phase, Phase::Idle | Phase::Running);
+        if !is_from_current_leader || !is_open {
+            return Ok(());
+        }
+
+        // Without this limit, a Byzantine leader could stall the chain by announcing a heavy block
+        // at every height.
+        if !self.heavy.may_follow(self.now, height) {
             return Ok(());
         }
         self.heavy.start(self.now, height);
-        if self
-            .timers
-            .contains(&self.timer_id(TimerKind::Propose, Round(0)))
-        {
+
+        // A propose timer that is already running has the ordinary timeout. Replace it.
+        if self.is_timer_set(TimerKind::Propose, Round(0)) {
             let after = self.step_timeout(TimerKind::Propose, Round(0));
             self.set_timer(TimerKind::Propose, Round(0), after);
         }
         self.start_if_idle()
     }
 
-    /// Gives up a heavy block whose round is over, so that later rounds decide the height without it.
+    /// Gives up the heavy block if round 0 has ended without a decision.
     pub(super) fn review_heavy_round(&mut self) {
         let has_failed = self.heavy.is_running() && self.round() > Some(Round(0));
-        let Some(current) = self.current.as_mut().filter(|_| has_failed) else {
+        if !has_failed {
+            return;
+        }
+        let Some(current) = &mut self.current else {
             return;
         };
+
         self.heavy.fail(self.now);
         if mutant!(HeavyBlockKept) {
             return;
         }
+
+        // Later rounds have ordinary timeouts, so the heavy block would make them fail too.
         current.built = None;
         if let Some(round) = current.build.take_if(|round| *round == Round(0)) {
             let height = current.start.height;
             self.out.push(Effect::CancelBuild { height, round });
         }
-        if let Some(round) = current.building.filter(|round| *round > Round(0)) {
+
+        // If this node proposes in the new round, its build could not start while the heavy block
+        // was in the way. Start it now.
+        if let Some(round) = current.building
+            && round > Round(0)
+        {
             self.start_build(round);
         }
     }
 
+    /// Takes a block that this node has built, for [`Self::propose_built`] to propose.
     pub(super) fn built(
         &mut self,
-        (height, round): (Height, Round),
+        height: Height,
+        round: Round,
         block: Hash,
         bytes: Bytes,
-        (transactions, gas): (usize, u64),
-    ) -> Result<(), FatalError> {
+        transactions: usize,
+        gas: u64,
+    ) {
         let me = self.signer.me();
         let Some(current) = &mut self.current else {
-            return Ok(());
+            return;
         };
+
+        // A build that was cancelled may still deliver its block.
         if current.start.height != height || current.build != Some(round) {
-            return Ok(());
+            return;
         }
         current.build = None;
         self.pace.built(transactions, gas);
-        let summary = self.summaries.of(&bytes);
-        let fits = bytes.len() <= self.config.max_block_bytes
-            && summary.is_some_and(|s| (s.hash, s.height, s.builder) == (block, height, me));
-        if fits {
+
+        // Peers would reject a proposal that fails these checks, and penalise this node for it.
+        let has_expected_header = self.summaries.of(&bytes).is_some_and(|summary| {
+            summary.hash == block && summary.height == height && summary.builder == me
+        });
+        if has_expected_header && bytes.len() <= self.config.max_block_bytes {
             current.built = Some((block, bytes));
         } else {
             tracing::error!(%height, %round, %block, "the locally built block cannot be proposed");
         }
-        Ok(())
     }
 
-    /// Proposes the block that was built, if this node is the proposer of this round and the round waits for the
-    /// block. A block that was built too late for its round is kept for the next one: otherwise a node that builds
-    /// slowly would never propose.
+    /// Proposes the block that this node has built, if the core waits for one in the current round.
+    ///
+    /// A block that was finished too late for its round is kept for this node's next round as the
+    /// proposer. Otherwise a node that builds slowly would never propose.
     pub(super) fn propose_built(&mut self) -> Result<(), FatalError> {
         let Some(current) = &mut self.current else {
             return Ok(());
@@ -165,24 +208,32 @@ impl Driver {
         let Some(round) = current.building else {
             return Ok(());
         };
-        // The core would cancel the round's timeout, and wait for its own proposal for ever.
-        let is_late = self.signer.is_late_to_propose(
+
+        // The core must not get a block whose proposal the signer would refuse to sign. The core
+        // would cancel the propose timeout, and then wait for its own proposal for ever.
+        let signer_would_refuse = self.signer.is_late_to_propose(
             current.start.validators.epoch(),
             current.start.height,
             round,
         );
-        if is_late || current.core.round() != Some(round) || !current.core.awaits_proposal() {
+        let core_awaits_block =
+            current.core.round() == Some(round) && current.core.awaits_proposal();
+        if signer_would_refuse || !core_awaits_block {
             current.building = None;
             return Ok(());
         }
+
         let Some((block, bytes)) = current.built.take() else {
             return Ok(());
         };
         current.building = None;
-        let held = current.core.held_blocks();
+
+        // Building has executed the block, so it is known to be valid. Log it before the proposal,
+        // so that a replay which finds the proposal also finds the block.
+        let must_keep = current.core.held_blocks();
         current
             .bodies
-            .insert(block, bytes.clone(), BodyState::Valid, &held);
+            .insert(block, bytes.clone(), BodyState::Valid, &must_keep);
         self.append(LogEntry::Block { block, bytes });
         self.feed(CoreInput::Propose { round, block })
     }

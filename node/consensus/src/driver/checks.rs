@@ -1,20 +1,24 @@
-//! Selection of the block that is executed for this node's vote, and the time limit.
+//! Executing proposed blocks: which block is executed next, and for how long.
 //!
-//! One block is executed at a time. A block that only its proposer supports has the time of its round: when the round
-//! is over, the execution is cancelled. After a proposer signed two blocks of one round, its blocks are no longer
-//! executed. A block that a quorum supports, by prevotes or precommits, comes first, is executed to its end without a
-//! time limit, and is not judged by this node's clock.
+//! A *check* is the execution of a proposed block, whose result decides this node's prevote. One
+//! check runs at a time. A block *has a quorum* once a quorum has prevoted or precommitted for it.
 //!
-//! A block that was not executed in time is neither valid nor invalid ([`Verdict::NotYet`]): nothing about it is
-//! logged or remembered, and the vote for nil comes from the timeout.
+//! - A block without a quorum gets the time of its round, and its check is cancelled when the round
+//!   ends. Once a proposer has signed two blocks for one round, its blocks of this height are no
+//!   longer executed without a quorum.
+//! - A block with a quorum is chosen before any other. It is executed to its end without a time
+//!   limit, and its timestamp is not compared with this node's clock.
 //!
-//! An execution that did not fit into its round extends the following rounds, if a quorum took part in the round: no
-//! timeout is shorter than twice that execution, until the height is decided. A chain that halts without a quorum
-//! keeps its short timeouts.
+//! A block that was not executed in time is neither valid nor invalid. No verdict is logged or
+//! cached for it ([`Verdict::NotYet`]), and the prevote for nil comes from the timeout.
+//!
+//! A slow execution extends the later rounds of its height, so that the block eventually fits:
+//! their timeouts grow to twice the execution time. This happens only if a quorum took part in the
+//! round, so a chain that is halted for lack of a quorum keeps its short timeouts.
 
 use std::time::Duration;
 
-use axolotl_common::{Hash, PublicKey, Round};
+use axolotl_common::{Hash, PublicKey, Round, sim_assert};
 use bytes::Bytes;
 
 use super::{Current, Driver, Phase};
@@ -27,34 +31,35 @@ use crate::{
     mutant,
 };
 
-/// Blocks of one proposer in one round that are forwarded: the second one proves that the proposer contradicts
-/// itself, and more prove nothing new.
+/// Number of different blocks that are accepted and forwarded from the proposer of one round. The
+/// second block proves that the proposer equivocates, and more would prove nothing new.
 pub(super) const MAX_SIGNED_PER_ROUND: usize = 2;
-/// Proposals of rounds further ahead are refused: other nodes have votes there, which come first.
+
+/// A proposal is ignored if its round is further ahead than this. If the other validators really
+/// are in that round, their votes move this node there first.
 pub(super) const MAX_ROUNDS_AHEAD: u32 = 64;
 
-/// The block that is being executed.
+/// The execution of a proposed block that is under way.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Check {
     block: Hash,
     /// Round in which the execution started.
     round: Round,
     since: Now,
-    /// A quorum supports the block: it is executed to its end.
+    /// Whether the block has a quorum, and is therefore executed without a time limit.
     backed: bool,
-    /// The block carries a record.
+    /// Whether the block carries an epoch record.
     has_record: bool,
 }
 
 impl Driver {
-    /// Adapts the execution to the round and to the votes: cancels an execution that is no longer useful, and starts
-    /// the next one.
+    /// Adapts the running check to the current round and votes. Cancels a check that is no longer
+    /// useful, and starts the next one.
     pub(super) fn review_checks(&mut self) {
-        if self.logged.is_some() {
-            return; // a replay executes nothing
+        // A replay takes its verdicts from the log.
+        if self.is_replaying() {
+            return;
         }
-        let now = self.now;
-        let me = self.signer.me();
         let Some(current) = &mut self.current else {
             return;
         };
@@ -64,47 +69,62 @@ impl Driver {
         let Some(round) = current.core.round() else {
             return;
         };
+
+        // If the core has moved to another round since the last review, close the previous round.
         if current.round != Some(round) {
-            let before = current.round.unwrap_or_default();
-            let least = timeout(&self.config.timing, TimerKind::Propose, before);
-            current.leave_round(now, &me, least);
-            let withheld = current.round.filter(|over| current.has_withheld(*over));
-            if let Some(over) = withheld {
+            let ended_round = current.round.unwrap_or_default();
+            let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, ended_round);
+            current.extend_timeouts_after_round(self.now, &self.signer.me(), propose_timeout);
+
+            if current.round.is_some() && current.was_block_withheld(ended_round) {
                 self.out.push(Effect::ProposalFault {
-                    proposer: *current.committee.proposer(over),
+                    proposer: *current.committee.proposer(ended_round),
                     fault: ProposalFault::Withheld,
                 });
             }
+
+            // Keep only the entries for the new round and later ones.
             current.unmatched = current.unmatched.split_off(&round);
             current.round = Some(round);
         }
+
         if let Some(check) = &mut current.check {
-            let is_backed = current.core.is_backed(&check.block);
-            if !check.backed && is_backed && !mutant!(BackedBlockLimited) {
+            // A block that has gained a quorum may be decided, so its execution must finish.
+            let has_quorum = current.core.is_backed(&check.block);
+            if has_quorum && !check.backed && !mutant!(BackedBlockLimited) {
                 check.backed = true;
                 self.out.push(Effect::LiftCheckLimit {
                     height: current.start.height,
                     block: check.block,
                 });
             }
-            if check.backed || check.round == round || mutant!(CheckWithoutEnd) {
+
+            let may_continue = check.backed || check.round == round;
+            if may_continue || mutant!(CheckWithoutEnd) {
                 return;
             }
-            let body = current.bodies.get(&check.block);
-            if let Some(proposer) = body.and_then(|body| body.first_proposer()) {
+
+            // The execution has outlasted its round. Report the proposer before cancelling it.
+            if let Some(body) = current.bodies.get(&check.block)
+                && let Some(proposer) = body.first_proposer()
+            {
                 let fault = ProposalFault::NotInTime;
                 self.out.push(Effect::ProposalFault { proposer, fault });
             }
         }
+
         self.cancel_check();
-        self.begin_check(round);
+        self.start_next_check(round);
     }
 
-    fn begin_check(&mut self, round: Round) {
+    /// Starts executing the next block, if one is waiting.
+    fn start_next_check(&mut self, round: Round) {
         let Some(current) = &mut self.current else {
             return;
         };
-        let Some((block, backed)) = current.next_check(round) else {
+        sim_assert!(current.check.is_none(), "no other block is being executed");
+
+        let Some((block, has_quorum)) = current.next_block_to_check(round) else {
             return;
         };
         let Some(body) = current.bodies.get_mut(&block) else {
@@ -112,6 +132,7 @@ impl Driver {
         };
         body.state = BodyState::Checking;
         let bytes = body.bytes.clone();
+
         let Some(summary) = self.summaries.of(&bytes) else {
             return;
         };
@@ -119,44 +140,54 @@ impl Driver {
             block,
             round,
             since: self.now,
-            backed,
+            backed: has_quorum,
             has_record: summary.has_record,
         });
-        // The round cannot end sooner than its timeouts; the execution is cancelled when it does.
-        let limit = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
-            .map(|kind| timeout(&self.config.timing, kind, round).max(current.stretch))
-            .iter()
-            .sum::<Duration>()
-            + self.heavy.left(self.now);
+
+        // A block without a quorum may take as long as all three timeouts of the round together.
+        // If the round ends sooner, the check is cancelled then.
+        let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
+            .map(|kind| timeout(&self.config.timing, kind, round).max(current.stretch));
+        let round_duration = step_timeouts.iter().sum::<Duration>() + self.heavy.left(self.now);
+        let limit = if has_quorum && mutant!(BackedBlockLimited) {
+            Some(Duration::from_millis(500))
+        } else if has_quorum || mutant!(CheckWithoutEnd) {
+            None
+        } else {
+            Some(round_duration)
+        };
+
         self.out.push(Effect::CheckBlock {
             height: current.start.height,
             round,
             block,
             bytes,
             builder: summary.builder,
-            limit: match backed {
-                true if mutant!(BackedBlockLimited) => Some(Duration::from_millis(500)),
-                false if !mutant!(CheckWithoutEnd) => Some(limit),
-                _ => None,
-            },
+            limit,
         });
     }
 
-    /// Returns the block that is being executed, if it carries a record and only its proposer supports it: then this
-    /// node is free to vote against it.
+    /// Returns the bytes of `block`, if it is being executed and carries an epoch record that this
+    /// node may still refuse to vote for.
     pub(crate) fn first_hand(&self, block: &Hash) -> Option<&Bytes> {
         let current = self.current.as_ref()?;
-        let check = current
-            .check
-            .as_ref()
-            .filter(|check| check.block == *block)?;
-        let is_backed = || check.backed || current.core.is_backed(block);
-        let is_free = check.has_record && (!is_backed() || mutant!(BackedChangeJudged));
-        let body = current.bodies.get(block).filter(|_| is_free)?;
+        let check = current.check.as_ref()?;
+        if check.block != *block || !check.has_record {
+            return None;
+        }
+
+        // Once the block has a quorum, other validators may be locked on it. Refusing the record
+        // then could keep the height from ever being decided.
+        let has_quorum = check.backed || current.core.is_backed(block);
+        if has_quorum && !mutant!(BackedChangeJudged) {
+            return None;
+        }
+
+        let body = current.bodies.get(block)?;
         Some(&body.bytes)
     }
 
-    /// Cancels the current execution, if there is one.
+    /// Cancels the running check, if there is one. Its block can be executed again later.
     pub(super) fn cancel_check(&mut self) {
         let Some(current) = &mut self.current else {
             return;
@@ -164,110 +195,136 @@ impl Driver {
         let Some(check) = current.check.take() else {
             return;
         };
-        let height = current.start.height;
+
         if let Some(body) = current.bodies.get_mut(&check.block) {
             body.state = BodyState::Unchecked;
         }
         self.out.push(Effect::CancelCheck {
-            height,
+            height: current.start.height,
             block: check.block,
         });
     }
 
+    /// Handles the result of a check at the current height, and passes the verdict to the core.
     pub(super) fn checked(
         &mut self,
         round: Round,
         block: Hash,
         verdict: &Verdict,
     ) -> Result<(), FatalError> {
-        let now = self.now;
         let Some(current) = &mut self.current else {
             return Ok(());
         };
         let height = current.start.height;
-        let this = |check: &Check| (check.block, check.round) == (block, round);
-        if !current.check.as_ref().is_some_and(this) {
-            return Ok(()); // cancelled, or of another height
-        }
-        let Some(check) = current.check.take() else {
+
+        // A check that was cancelled may still deliver its result, which is ignored.
+        let Some(check) = current
+            .check
+            .take_if(|check| check.block == block && check.round == round)
+        else {
             return Ok(());
         };
-        let took = now.saturating_sub(check.since);
-        current.slowest = current.slowest.max(took);
+        let execution_time = self.now.saturating_sub(check.since);
+        current.slowest = current.slowest.max(execution_time);
+
+        // The block may have been evicted during its execution, to make room for other blocks.
         let Some(body) = current.bodies.get_mut(&block) else {
             self.review_checks();
             return Ok(());
         };
-        let valid = match verdict {
+
+        match verdict {
             Verdict::Valid => {
                 body.state = BodyState::Valid;
+
+                // Log the block before the core can vote for it, so that a node which restarts with
+                // a lock still has the locked block.
                 let bytes = body.bytes.clone();
                 self.append(LogEntry::Block { block, bytes });
-                true
+                self.tell_verdicts(block, true)?;
             }
             Verdict::Invalid => {
                 tracing::warn!(%height, %block, "a proposed block is invalid; voting nil");
                 body.state = BodyState::Invalid;
+
                 if let Some(proposer) = body.first_proposer() {
                     let fault = ProposalFault::Invalid;
                     self.out.push(Effect::ProposalFault { proposer, fault });
                 }
-                false
+                self.tell_verdicts(block, false)?;
             }
             Verdict::NotYet => {
+                // The block is executed again in a later round, or as soon as it has a quorum.
                 body.state = BodyState::Unchecked;
                 body.tried = Some(round);
-                self.review_checks();
-                return Ok(());
             }
-        };
-        self.tell_verdicts(block, valid)?;
+        }
+
         self.review_checks();
         Ok(())
     }
 }
 
 impl Current {
-    /// Returns the next block to execute, and whether a quorum supports it.
-    fn next_check(&self, round: Round) -> Option<(Hash, bool)> {
-        let waiting = || self.bodies.unchecked();
-        if let Some((block, _)) = waiting().find(|(block, _)| self.core.is_backed(block)) {
+    /// Returns the next block to execute, and whether it has a quorum.
+    fn next_block_to_check(&self, round: Round) -> Option<(Hash, bool)> {
+        let block_with_quorum = self
+            .bodies
+            .unchecked()
+            .find(|(block, _)| self.core.is_backed(block));
+        if let Some((block, _)) = block_with_quorum {
             return Some((*block, true));
         }
-        let first = self.signed.get(&round)?.first()?;
+
+        // Without a quorum, only the first block of the round is executed, only once in the round,
+        // and not at all if its proposer has equivocated. Otherwise a Byzantine proposer could keep
+        // this node busy with any number of slow blocks.
+        let first_proposed = self.signed.get(&round)?.first()?;
         let proposer = self.committee.proposer(round);
-        waiting()
-            .filter(|(block, _)| *block == first || mutant!(EverySignedBlockExecuted))
-            .find(|(_, body)| body.tried != Some(round))
-            .filter(|_| !self.banned.contains(proposer) || mutant!(EverySignedBlockExecuted))
-            .map(|(block, _)| (*block, false))
+        if self.banned.contains(proposer) && !mutant!(EverySignedBlockExecuted) {
+            return None;
+        }
+
+        let (block, _) = self
+            .bodies
+            .unchecked()
+            .filter(|(block, _)| *block == first_proposed || mutant!(EverySignedBlockExecuted))
+            .find(|(_, body)| body.tried != Some(round))?;
+        Some((*block, false))
     }
 
-    /// Returns whether the proposer of a round signed a block, and only other bytes arrived.
-    fn has_withheld(&self, round: Round) -> bool {
+    /// Returns whether the proposal of a round has arrived only with bytes that are not its block.
+    fn was_block_withheld(&self, round: Round) -> bool {
         self.unmatched.contains(&round) && !self.signed.contains_key(&round)
     }
 
-    /// Handles the end of a round. If a quorum took part in it and a block was executed in it, the next rounds get
-    /// twice the time of that execution, and at most twice the timeout so far: an execution that was cancelled has
-    /// lasted for the whole round, which is three timeouts.
-    fn leave_round(&mut self, now: Now, me: &PublicKey, timeout: Duration) {
-        let running = self
+    /// Raises the timeouts of later rounds to twice the longest execution of the round that has
+    /// just ended, if a quorum took part in it. `propose_timeout` is that round's configured one.
+    fn extend_timeouts_after_round(&mut self, now: Now, me: &PublicKey, propose_timeout: Duration) {
+        let unfinished_execution = self
             .check
             .as_ref()
             .map_or(Duration::ZERO, |check| now.saturating_sub(check.since));
-        let executed = running.max(std::mem::take(&mut self.slowest));
-        let Some(over) = self.round else {
+        let longest_execution = unfinished_execution.max(std::mem::take(&mut self.slowest));
+
+        let Some(ended_round) = self.round else {
             return;
         };
-        let heard = self
+
+        // A round without a quorum would have failed however long its timeouts were.
+        let other_participants = self
             .heard
             .iter()
-            .filter(|(key, round)| **round >= over && *key != me)
+            .filter(|(validator, round)| **round >= ended_round && *validator != me)
             .count();
-        if heard + usize::from(self.votes) >= self.committee.quorum() {
-            let longest = 2 * self.stretch.max(timeout);
-            self.stretch = self.stretch.max((2 * executed).min(longest));
+        let participants = other_participants + usize::from(self.votes);
+        if participants < self.committee.quorum() {
+            return;
         }
+
+        // Let the timeouts at most double. An unfinished execution has lasted for the whole round,
+        // which is three timeouts, so without this cap they would grow sixfold in each round.
+        let cap = 2 * self.stretch.max(propose_timeout);
+        self.stretch = self.stretch.max((2 * longest_execution).min(cap));
     }
 }

@@ -1,4 +1,7 @@
-//! What follows from the distances between the validators: timeouts, and the successor that this node names.
+//! What depends on the network latencies between the validators: the timeouts of a round, and the
+//! choice of a successor.
+//!
+//! A *successor* is a validator that the leader names in its block to lead the next height.
 
 use std::time::Duration;
 
@@ -8,76 +11,99 @@ use super::Driver;
 use crate::{effect::FatalError, input::TimerKind, liveness::timeout, mutant};
 
 impl Driver {
-    /// Returns the duration of a timer of the core in a round. The proposer may begin its round later than this node by
-    /// the way between them, and its proposal has to come back. The votes for which a step waits follow those of a
-    /// quorum, so they are late by one way.
+    /// Records the round-trip times that the network has measured to the validators.
+    pub(super) fn on_round_trips(&mut self, round_trips: &[(PublicKey, Duration)]) {
+        if let Some(current) = &self.current {
+            self.latencies
+                .note_round_trips(round_trips, &current.start.validators);
+        }
+    }
+
+    /// Returns the duration of one of the core's timers: the configured timeout, extended for
+    /// network latency, for a heavy block and for slow executions.
     pub(super) fn step_timeout(&self, kind: TimerKind, round: Round) -> Duration {
-        let base = timeout(&self.config.timing, kind, round);
+        let configured_timeout = timeout(&self.config.timing, kind, round);
         let Some(current) = &self.current else {
-            return base;
+            return configured_timeout;
         };
-        let way = match kind {
+
+        let network_delay = match kind {
+            // The proposer may start the round one network delay later than this node, and its
+            // proposal takes another network delay to arrive.
             TimerKind::Propose => {
                 let proposer = current.committee.proposer(round);
                 self.latencies.round_trip(proposer)
             }
+            // These timers start when a quorum's votes have arrived. The remaining votes follow
+            // about one network delay later.
             TimerKind::Prevote | TimerKind::Precommit => {
                 let validators = &current.start.validators;
                 self.latencies.quorum_round_trip(validators) / 2
             }
-            _ => return base,
+            _ => return configured_timeout,
         };
-        let most = Duration::from_millis(self.config.timing.max_timeout_ms);
-        let heavy = match (kind, round) {
+
+        // The extension is zero unless this is a heavy round.
+        let heavy_extension = match (kind, round) {
             (TimerKind::Propose, Round(0)) => self.heavy.left(self.now),
-            // A validator whose prevote is needed may take twice as long as the others.
+            // A validator whose prevote is needed may take twice as long as the others to execute
+            // the block. So wait as long again as the round has taken, within its time limit.
             (TimerKind::Prevote, Round(0)) => {
                 self.heavy.elapsed(self.now).min(self.heavy.left(self.now))
             }
             _ => Duration::ZERO,
         };
-        let after = (base + way).min(most) + heavy;
+
+        let max_timeout = Duration::from_millis(self.config.timing.max_timeout_ms);
+        let duration = (configured_timeout + network_delay).min(max_timeout) + heavy_extension;
         if mutant!(TimeoutCapped) {
-            return after;
+            return duration;
         }
-        after.max(current.stretch)
+
+        // Slow executions override the configured maximum. Otherwise a block that takes longer than
+        // the longest round could never be decided.
+        duration.max(current.stretch)
     }
 
-    /// Returns the validator that this node wants to build the next block in its place, if it may name one: one from
-    /// which proposals reach a quorum much sooner, and whose votes arrive. Before this node stops, the best of the others.
+    /// Returns the successor to name in this node's block, if the leader's term allows one.
+    ///
+    /// Only validators that keep up with voting are candidates. Normally a candidate's proposals
+    /// must reach a quorum much sooner than this node's. A node that is shutting down takes the
+    /// best candidate in any case.
     pub(super) fn successor(&self) -> Option<PublicKey> {
         let current = self.current.as_ref()?;
-        let next = current.start.height.next();
-        if !self.config.terms.allow_successor(next) {
+        let next_height = current.start.height.next();
+        if !self.config.terms.allow_successor(next_height) {
             return None;
         }
-        let votes = |key: &PublicKey| self.attendance.keeps_up(key);
+
         let validators = &current.start.validators;
-        match self.leaves {
-            true => self.latencies.best_other(validators, votes),
-            false => self.latencies.successor(validators, votes),
+        let is_candidate = |key: &PublicKey| self.attendance.keeps_up(key);
+        if self.leaves {
+            self.latencies.best_other(validators, is_candidate)
+        } else {
+            self.latencies.successor(validators, is_candidate)
         }
     }
 
-    /// Begins to pass the lead on, because this node is about to stop.
+    /// Records that this node is about to stop. A leader starts a block at once to name a
+    /// successor, so that the others do not lose a round waiting for its next proposal.
     pub(super) fn leave(&mut self) -> Result<(), FatalError> {
         self.leaves = true;
-        match self.passes_lead_on() {
-            true => self.start_if_idle(),
-            false => Ok(()),
+
+        if self.passes_lead_on() {
+            self.start_if_idle()?;
         }
+        Ok(())
     }
 
-    /// Returns whether this node leads, is about to stop, and can name another leader in its block.
+    /// Returns whether this node is the leader, is about to stop, and can name a successor.
     pub fn passes_lead_on(&self) -> bool {
-        self.leaves
-            && self.votes()
-            && self.proposer_of(Round(0)) == Some(self.signer.me())
-            && self.successor().is_some()
+        self.leaves && self.votes() && self.is_leader() && self.successor().is_some()
     }
 
-    /// Returns the round trip to a validator, as the network last measured it, and the time between the proposals of the
-    /// last leader and the validator's prevotes, as they arrive here.
+    /// Returns two latencies of a validator: the last measured round-trip time, and the time from
+    /// the arrival of the last leader's proposals to the arrival of the validator's prevotes.
     pub fn latencies_of(&self, validator: &PublicKey) -> (Option<Duration>, Option<Duration>) {
         self.latencies.of(validator)
     }

@@ -72,7 +72,7 @@ fn at_height_five(config: Config) -> (Driver, Arc<ValidatorSet>) {
 }
 
 #[test]
-fn a_node_that_joins_while_it_runs_asks_for_its_votes_and_then_votes() {
+fn a_running_node_that_becomes_a_validator_votes_only_after_the_amnesia_check() {
     let (mut driver, old) = at_height_five(config(5));
     assert!(!driver.is_validator() && !driver.votes());
     let new = Arc::new(set(4, &[1, 2, 3, 5]));
@@ -96,7 +96,7 @@ fn a_node_that_joins_while_it_runs_asks_for_its_votes_and_then_votes() {
 }
 
 #[test]
-fn a_node_that_leaves_follows_and_signs_nothing() {
+fn a_removed_validator_follows_the_rounds_without_signing() {
     let (mut driver, old) = at_height_five(config(1));
     for from in [2, 3] {
         answer(&mut driver, from);
@@ -112,7 +112,7 @@ fn a_node_that_leaves_follows_and_signs_nothing() {
 }
 
 #[test]
-fn a_node_with_another_volume_than_the_records_signs_nothing_in_that_epoch() {
+fn a_validator_signs_nothing_in_an_epoch_whose_record_names_another_volume() {
     let named = |epoch, volume| {
         let members = [1, 2, 3, 5].map(|number| Member {
             node_id: NodeId::numbered(u64::from(number)),
@@ -162,7 +162,7 @@ fn a_node_with_another_volume_than_the_records_signs_nothing_in_that_epoch() {
 }
 
 #[test]
-fn the_turn_passes_on_in_the_old_order_when_the_leader_has_left() {
+fn a_removed_leader_is_succeeded_by_the_next_remaining_validator_of_the_old_set() {
     let (mut driver, old) = at_height_five(config(1));
     assert_eq!(driver.proposer(), Some(key(2).public()));
     // 2 has left, and so has 3, who would be next.

@@ -1,10 +1,12 @@
-//! The prevote of a validator that was overtaken.
+//! The prevote of a validator that was slower than the quorum.
 //!
-//! If a quorum of precommits arrives while a block is being executed, the core decides without having voted. The others know
-//! a validator to be alive by its votes alone, so one that is always a little slower than the quorum would lose its seat.
+//! If a quorum of precommits arrives while a block is still being executed, the core decides
+//! without having voted. Only its votes show the other validators that a validator is alive, so one
+//! that is always a little slower than the quorum would lose its seat.
 //!
-//! Such a validator prevotes for the decided block in the round of the certificate. It has signed no vote at this height, so it
-//! holds no lock and contradicts nothing, and the block already has a quorum of prevotes in that round.
+//! Such a validator therefore prevotes for the decided block, in the round of the certificate. This
+//! is safe: the validator has signed no vote at this height, so it holds no lock and contradicts
+//! nothing, and the block already has a quorum of prevotes in that round.
 
 use axolotl_common::{CommitCertificate, VoteKind};
 
@@ -16,26 +18,27 @@ use crate::{
 };
 
 impl Driver {
-    /// Prevotes for a valid block that is decided, if this node may vote and has not done so at this height.
-    pub(super) fn vote_late(&mut self, decided: &CommitCertificate) {
-        let may_vote = self.current.as_ref().is_some_and(|now| now.core.votes());
-        let last = self
-            .last_vote
-            .map(|last| (last.vote.height, last.vote.epoch));
-        let has_voted = last >= Some((decided.height, decided.epoch));
-        let is_replay = self.logged.is_some();
-        if !may_vote || has_voted || is_replay || mutant!(OvertakenSilent) {
+    /// Prevotes for the decided block, if this node may sign and has not voted at this height. The
+    /// block must have been found valid.
+    pub(super) fn vote_late(&mut self, certificate: &CommitCertificate) {
+        let has_voted = self.last_vote.is_some_and(|last| {
+            (last.vote.height, last.vote.epoch) >= (certificate.height, certificate.epoch)
+        });
+        if !self.core_is_signing() || has_voted || self.is_replaying() || mutant!(OvertakenSilent) {
             return;
         }
+
         let vote = Vote {
-            epoch: decided.epoch,
-            height: decided.height,
-            round: decided.round,
+            epoch: certificate.epoch,
+            height: certificate.height,
+            round: certificate.round,
             kind: VoteKind::Prevote,
-            block: Some(decided.block),
+            block: Some(certificate.block),
             validator: self.signer.me(),
         };
-        // The signer refuses only if it has signed this or a later step, and then none is missing.
+
+        // A refusal is harmless. The signer refuses only if this node has already signed for this
+        // step or a later one, and then the others need no further sign that it is alive.
         if let Ok(Some(signed)) = self.signer.sign_vote(vote) {
             self.append(LogEntry::Vote(signed));
             self.broadcast(Payload::Vote(signed));

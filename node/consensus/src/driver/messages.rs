@@ -1,263 +1,316 @@
-//! Input of messages and verdicts into the core.
+//! Processing the messages of peers.
+//!
+//! Only messages of the current height reach the core. Those of later heights are buffered, and
+//! show that this node may need a sync. Those of earlier heights show that their sender is behind.
 
-use axolotl_common::{CommitCertificate, Hash, Height, Round};
+use axolotl_common::{CommitCertificate, Hash, Height, sim_assert};
 use bytes::Bytes;
 
-use super::{Admission, Driver, Phase, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND};
+use super::{
+    Admission, Driver, ProposalKey, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND,
+};
 use crate::{
     amnesia::LossSign,
     bodies::{BodyState, ProposedIn},
     context::core::CoreInput,
     effect::{Effect, FatalError},
     epoch::Standing,
-    input::{Now, TimerKind},
-    liveness::timeout,
+    input::Now,
     log_record::LogEntry,
     message::{Message, Payload, SignedProposal, SignedVote},
 };
 
 impl Driver {
+    /// Handles a message from a peer, of any epoch and height.
     pub(super) fn receive(&mut self, now: Now, message: Message) -> Result<(), FatalError> {
-        let (standing, admission) = self.classify(&message);
-        let (Some(standing), Admission::Accept) = (standing, admission) else {
+        let (Some(position), Admission::Accept) = self.classify(&message) else {
             return Ok(());
         };
-        if is_authenticated(standing, &message) {
-            if let Payload::Vote(vote) = &message.payload {
-                self.highest.note(vote);
-                self.attendance.note(now, vote);
-                self.latencies.note_vote(now, &vote.vote);
+
+        // Only an authenticated message says anything about its author.
+        if is_authenticated(position, &message) {
+            if let Payload::Vote(signed) = &message.payload {
+                self.highest.note(signed);
+                self.attendance.note(now, signed);
+                self.latencies.note_vote(now, &signed.vote);
             }
-            self.note_heard(standing, &message);
+            if position == Standing::Current {
+                self.note_author_active(&message);
+            }
+
+            // The core already has everything that this process has sent.
             if message.author() == Some(&self.signer.me()) {
-                self.own_message(standing, &message);
+                self.check_own_message(position, &message);
                 return Ok(());
             }
         }
-        match standing {
-            Standing::Past if self.has_just_entered(now) => {}
-            Standing::LowerEpoch | Standing::Past => self.answer_latecomer(now),
-            Standing::NewerEpoch => self.newer_epoch(now, message.height()),
+
+        match position {
+            // The last votes of a height usually arrive just after its decision. They do not mean
+            // that their sender is stuck.
+            Standing::Past if self.has_just_entered_height(now) => {}
+            Standing::LowerEpoch | Standing::Past => self.send_head_certificate(now),
+            Standing::NewerEpoch => self.request_sync_for_newer_epoch(now, message.height()),
             Standing::Future => {
-                self.note_ahead(message.height());
-                if !matches!(message.payload, Payload::Decided(_)) && !self.is_sealed() {
-                    self.future.push(message);
-                }
+                self.note_peer_at_height(message.height());
+                self.buffer_for_core(message);
             }
-            Standing::FarFuture => self.note_ahead(message.height()),
-            Standing::Current if self.is_sealed() => {
+            Standing::FarFuture => self.note_peer_at_height(message.height()),
+            // The core takes no input now, but a commit certificate can still trigger a sync.
+            Standing::Current if self.is_sealed() || self.awaits_answers() => {
                 if let Payload::Decided(certificate) = &message.payload {
-                    self.note_ahead(certificate.height.next());
+                    self.note_peer_at_height(certificate.height.next());
                 }
+                self.buffer_for_core(message);
             }
-            Standing::Current if self.is_held() => {
-                if let Payload::Decided(certificate) = &message.payload {
-                    self.note_ahead(certificate.height.next());
-                } else {
-                    self.future.push(message);
-                }
-            }
-            Standing::Current => return self.receive_current(message),
+            Standing::Current => self.receive_current(message)?,
         }
         Ok(())
     }
 
-    /// Processes an authenticated message of the present height, which is not held.
+    /// Keeps a message until its height opens, unless the core would never get it. Commit
+    /// certificates do not pass through the core, and nothing does in a sealed epoch.
+    fn buffer_for_core(&mut self, message: Message) {
+        let is_commit_certificate = matches!(message.payload, Payload::Decided(_));
+        if !is_commit_certificate && !self.is_sealed() {
+            self.future.push(message);
+        }
+    }
+
+    /// Passes a message of the current height to the core, and starts the first round if necessary.
     pub(super) fn receive_current(&mut self, message: Message) -> Result<(), FatalError> {
-        // Buffered messages were judged by the set of an earlier height.
+        sim_assert!(!self.awaits_answers(), "the height has been opened");
+
+        // A buffered message was admitted at an earlier height, where this height's proposers and
+        // limits were not known yet. So check it again.
         if self.classify(&message) != (Some(Standing::Current), Admission::Accept) {
             return Ok(());
         }
-        let decided = self
-            .current
-            .as_ref()
-            .is_some_and(|current| matches!(current.phase, Phase::Decided));
-        if decided {
+        if self.is_decided() {
             return Ok(());
         }
+
+        // The sender has decided this height. Unless this node decides it too within a short time,
+        // it fetches the block by sync.
         if let Payload::Decided(certificate) = &message.payload {
-            self.note_ahead(certificate.height.next());
+            self.note_peer_at_height(certificate.height.next());
             return Ok(());
         }
+
+        // The core drops some kinds of messages that arrive before its start.
         self.start_if_idle()?;
+
         match message.payload {
             Payload::Vote(vote) => self.feed(CoreInput::Entry(LogEntry::Vote(vote))),
-            Payload::Proposal { proposal, block } => self.proposed(proposal, block),
+            Payload::Proposal { proposal, block } => self.on_proposal(proposal, block),
             Payload::Polka(polka) => self.feed(CoreInput::Entry(LogEntry::Polka(polka))),
             Payload::Round(certificate) => self.feed(CoreInput::RoundCertificate(certificate)),
             Payload::Decided(_) => Ok(()),
         }
     }
 
-    /// Takes a verified certificate. One of the height being decided enters as its precommits, which may complete the quorum here.
+    /// Handles a verified commit certificate above the head, which raises the frontier.
     pub(super) fn certified(&mut self, certificate: &CommitCertificate) -> Result<(), FatalError> {
         self.raise_frontier(certificate.into());
-        if self.height() != Some(certificate.height) || self.is_held() {
+
+        if self.height() != Some(certificate.height) || self.awaits_answers() {
             return Ok(());
         }
+
+        // The certificate is for the current height. Pass its precommits to the core as ordinary
+        // votes, because they may complete the quorum here.
         let me = self.signer.me();
-        for vote in certificate
+        let precommits_of_others = certificate
             .precommits()
-            .filter(|signed| signed.vote.validator != me)
-        {
+            .filter(|signed| signed.vote.validator != me);
+        for signed in precommits_of_others {
             self.receive_current(Message {
                 copy: 0,
-                payload: Payload::Vote(vote),
+                payload: Payload::Vote(signed),
             })?;
         }
         Ok(())
     }
 
-    fn proposed(&mut self, signed: SignedProposal, bytes: Bytes) -> Result<(), FatalError> {
+    /// Passes an admitted proposal to the core, and stores its block for execution.
+    fn on_proposal(&mut self, signed: SignedProposal, bytes: Bytes) -> Result<(), FatalError> {
         let proposal = signed.proposal;
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let known = current.signed.entry(proposal.round).or_default();
-        if !known.contains(&proposal.block) {
-            if known.len() < MAX_SIGNED_PER_ROUND {
-                known.push(proposal.block);
+
+        // Record the block's hash. A second hash in one round is an equivocation.
+        let proposed_hashes = current.signed.entry(proposal.round).or_default();
+        if !proposed_hashes.contains(&proposal.block) {
+            if proposed_hashes.len() < MAX_SIGNED_PER_ROUND {
+                proposed_hashes.push(proposal.block);
             }
-            if known.len() > 1 {
+            if proposed_hashes.len() > 1 {
                 current.banned.insert(proposal.proposer);
             }
         }
-        let place = (current.start.height, proposal.round);
+
+        let height_and_round = (current.start.height, proposal.round);
         self.latencies
-            .note_proposal(self.now, place, proposal.proposer);
-        let id = (proposal.round, proposal.block, proposal.valid_round);
-        if current.fed.insert(id) {
+            .note_proposal(self.now, height_and_round, proposal.proposer);
+
+        let is_new_proposal = current.fed.insert(ProposalKey::of(&proposal));
+        if is_new_proposal {
             self.feed(CoreInput::Entry(LogEntry::Proposal(signed)))?;
         }
+
+        // Store the block even for a known proposal, because it may have been evicted since.
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let known = current.bodies.get(&proposal.block).map(|body| body.state);
-        let proposed = ProposedIn {
-            round: proposal.round,
-            valid_round: proposal.valid_round,
-            proposer: proposal.proposer,
-            delivered: false,
-        };
-        if known.is_none() {
-            let held = current.core.held_blocks();
-            let state = BodyState::Unchecked;
-            current.bodies.insert(proposal.block, bytes, state, &held);
+        let known_state = current.bodies.get(&proposal.block).map(|body| body.state);
+        if known_state.is_none() {
+            let must_keep = current.core.held_blocks();
+            current
+                .bodies
+                .insert(proposal.block, bytes, BodyState::Unchecked, &must_keep);
         }
         if let Some(body) = current.bodies.get_mut(&proposal.block) {
-            body.propose(proposed);
+            body.propose(ProposedIn {
+                round: proposal.round,
+                valid_round: proposal.valid_round,
+                proposer: proposal.proposer,
+                delivered: false,
+            });
         }
-        match known {
-            Some(BodyState::Valid) => self.tell_verdicts(proposal.block, true)?,
-            Some(BodyState::Invalid) => self.tell_verdicts(proposal.block, false)?,
-            None | Some(BodyState::Unchecked | BodyState::Checking) => {}
+
+        // A block that has been executed is not executed again, but the core needs its verdict for
+        // each round in which the block is proposed.
+        match known_state {
+            Some(BodyState::Valid) => self.tell_verdicts(proposal.block, true),
+            Some(BodyState::Invalid) => self.tell_verdicts(proposal.block, false),
+            None | Some(BodyState::Unchecked | BodyState::Checking) => Ok(()),
         }
-        Ok(())
     }
 
-    pub(super) fn tell_verdicts(&mut self, block: Hash, valid: bool) -> Result<(), FatalError> {
-        let verdicts = self
-            .current
-            .as_mut()
-            .and_then(|current| current.bodies.get_mut(&block))
-            .map(|body| body.verdicts(block, valid))
-            .unwrap_or_default();
+    /// Passes the verdict on a block to the core, once for each proposal that still lacks it.
+    pub(super) fn tell_verdicts(&mut self, block: Hash, is_valid: bool) -> Result<(), FatalError> {
+        let Some(current) = &mut self.current else {
+            return Ok(());
+        };
+        let Some(body) = current.bodies.get_mut(&block) else {
+            return Ok(());
+        };
+
+        let verdicts = body.verdicts(block, is_valid);
         for verdict in verdicts {
             self.feed(CoreInput::Entry(LogEntry::Verdict(verdict)))?;
         }
         Ok(())
     }
 
-    /// Records the highest round of the height being decided in which each validator sent a message.
-    fn note_heard(&mut self, standing: Standing, message: &Message) {
+    /// Records that the author of a message of the current height has reached the message's round,
+    /// and stops suspecting that the author has failed.
+    fn note_author_active(&mut self, message: &Message) {
         let (Some(current), Some(author)) = (&mut self.current, message.author()) else {
             return;
         };
-        if standing == Standing::Current {
-            let heard = current.heard.entry(*author).or_default();
-            *heard = (*heard).max(message.round());
-            self.suspects.remove(author);
-        }
+
+        let highest_round = current.heard.entry(*author).or_default();
+        *highest_round = (*highest_round).max(message.round());
+        self.suspects.remove(author);
     }
 
-    fn note_ahead(&mut self, seen: Height) {
-        let Some(height) = self.height() else {
+    /// Records that a peer has reached a later height, which triggers a sync now or after a delay.
+    fn note_peer_at_height(&mut self, peer_height: Height) {
+        let Some(own_height) = self.height() else {
             return;
         };
-        let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));
-        let action = self.ahead.note(seen, height, pause);
+
+        let retry_after = self.rebroadcast_interval();
+        let action = self.ahead.note(peer_height, own_height, retry_after);
         self.act_ahead(action);
     }
 
-    /// Handles a message of an unknown epoch. Such a message cannot be authenticated, so it only triggers a sync,
-    /// rate-limited.
-    fn newer_epoch(&mut self, now: Now, height_seen: Height) {
-        let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));
-        let due = self
+    /// Requests a sync because of a message of an unknown epoch. Such a message cannot be
+    /// authenticated, so any peer can forge it, and the requests are rate-limited.
+    fn request_sync_for_newer_epoch(&mut self, now: Now, height_seen: Height) {
+        let min_interval = self.rebroadcast_interval();
+        let is_rate_limited = self
             .last_epoch_sync
-            .is_none_or(|last| now.saturating_sub(last) >= pause);
-        if due {
+            .is_some_and(|requested_at| now.saturating_sub(requested_at) < min_interval);
+
+        if !is_rate_limited {
             self.last_epoch_sync = Some(now);
             self.out.push(Effect::Behind { height_seen });
         }
     }
 
-    /// Returns whether votes of lower heights may still be in flight. The last vote of most heights arrives after the
-    /// quorum's; a validator that is stuck repeats its vote after twice this time.
-    fn has_just_entered(&self, now: Now) -> bool {
-        let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));
-        let current = self.current.as_ref();
-        current.is_some_and(|current| now.saturating_sub(current.entered) < pause / 2)
+    /// Returns whether votes of the previous height may still be in flight. The window is half the
+    /// rebroadcast interval, so the repeated vote of a stuck validator arrives after it.
+    fn has_just_entered_height(&self, now: Now) -> bool {
+        let window = self.rebroadcast_interval() / 2;
+        self.current
+            .as_ref()
+            .is_some_and(|current| now.saturating_sub(current.entered) < window)
     }
 
-    /// Sends the certificate, rate-limited, to a node that still votes on a decided height.
-    fn answer_latecomer(&mut self, now: Now) {
-        let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));
-        let due = self
+    /// Broadcasts the head's commit certificate, at a limited rate, for a node that still votes at
+    /// a decided height. On an idle chain, that node would otherwise not learn that it is behind.
+    fn send_head_certificate(&mut self, now: Now) {
+        let min_interval = self.rebroadcast_interval() / 2;
+        let is_rate_limited = self
             .last_answer
-            .is_none_or(|last| now.saturating_sub(last) >= pause / 2);
-        let certificate = self
+            .is_some_and(|sent_at| now.saturating_sub(sent_at) < min_interval);
+        if is_rate_limited {
+            return;
+        }
+
+        let head_certificate = self
             .current
             .as_ref()
             .and_then(|current| current.start.last_certificate.clone());
-        if due && let Some(certificate) = certificate {
+        if let Some(certificate) = head_certificate {
             self.last_answer = Some(now);
             self.broadcast(Payload::Decided(certificate));
         }
     }
 
-    /// Handles a message with a valid signature of this node's key. The core has everything that this node sent; an
-    /// unknown message shows that the log was rolled back or that the key is in use elsewhere.
-    fn own_message(&mut self, standing: Standing, message: &Message) {
-        let Payload::Vote(vote) = &message.payload else {
+    /// Checks a received message that has a valid signature of this node's own key. A vote unknown
+    /// to this node shows that its log was rolled back, or that another process uses the key.
+    fn check_own_message(&mut self, position: Standing, message: &Message) {
+        let Payload::Vote(signed) = &message.payload else {
             return;
         };
-        let unknown = match standing {
+
+        let is_missing_from_log = || self.amnesia.is_above_log(self.last_vote, signed);
+        let is_unknown_to_signer = || !self.signer.signed_vote(&signed.vote);
+        let is_unknown_vote = match position {
+            // This node has not reached that height, so its log cannot have the vote.
             Standing::Future | Standing::FarFuture => true,
-            Standing::Current if self.is_held() => self.amnesia.is_above_log(self.last_vote, vote),
-            // The signing guard knows what this node signed since it started this height, and the log the rest.
+            // The log has not been replayed yet, so the signer knows no vote of this height.
+            Standing::Current if self.awaits_answers() => is_missing_from_log(),
+            // A sealed height is not replayed after a restart. The signer knows what this process
+            // has signed at the height, and the log knows the rest.
             Standing::Current if self.is_sealed() => {
-                self.amnesia.is_above_log(self.last_vote, vote)
-                    && !self.signer.signed_vote(&vote.vote)
+                is_missing_from_log() && is_unknown_to_signer()
             }
-            Standing::Current => !self.signer.signed_vote(&vote.vote),
-            _ => false,
+            Standing::Current => is_unknown_to_signer(),
+            Standing::Past | Standing::LowerEpoch | Standing::NewerEpoch => false,
         };
-        if unknown {
-            self.found_unfit(*vote);
+
+        if is_unknown_vote {
+            self.found_unfit(*signed);
         }
     }
 
-    /// Stops signing: the log was rolled back or the key is in use elsewhere. The node follows from here on.
+    /// Stops signing, because `vote` proves that the log was rolled back or that another process
+    /// uses this node's key. The node continues to follow the chain.
     pub(super) fn found_unfit(&mut self, vote: SignedVote) {
-        if self
+        let is_already_reported = self
             .amnesia
             .lost()
-            .is_none_or(|lost| lost.sign != LossSign::Vote)
-        {
+            .is_some_and(|lost| lost.sign == LossSign::Vote);
+        if !is_already_reported {
             self.out.push(Effect::Unfit { vote });
         }
         self.amnesia.note_lost(&vote);
+
         if let Some(current) = &mut self.current {
             current.core.silence();
             current.building = None;

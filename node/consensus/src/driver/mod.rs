@@ -1,4 +1,31 @@
-//! The driver: decides one height after another, for one node.
+//! The driver, which decides one height after another for one node.
+//!
+//! The driver surrounds the Tendermint algorithm with what a real chain needs: it admits messages,
+//! has blocks built and executed, writes the consensus log, and decides whether this node may sign.
+//! It performs no I/O. Each input returns a list of [`Effect`]s for the caller to perform.
+//!
+//! # Terms
+//! - The *core* ([`Core`]) is the Tendermint state machine of one height. It decides on hashes.
+//! - A *turn* is the processing of one input. Its effects are returned together.
+//! - The *current height* is the height being decided. The *head* is the block below it.
+//! - The *leader* is the proposer of round 0.
+//! - *Work* is anything that waits for a block, such as a transaction or an epoch record.
+//! - A *heavy* transaction executes too slowly for an ordinary round, and gets a block of its own.
+//! - The *amnesia check* asks the other validators for votes of this node that its log lacks.
+//! - The *frontier* is the highest position that the chain has provably reached.
+//!
+//! # Modules
+//! | Module | Subject |
+//! |---|---|
+//! | [`heights`] | entering a height, replaying its log, and starting its first round |
+//! | [`admission`] | whether a message is authentic and worth forwarding |
+//! | [`messages`] | what an admitted message does |
+//! | [`building`] | building and proposing this node's blocks |
+//! | [`checks`] | executing the blocks that others propose |
+//! | [`distances`] | timeouts and the choice of the next leader, from network latencies |
+//! | [`suspicion`] | the shorter timeout for a leader whose connection has closed |
+//! | [`late_vote`] | the prevote of a validator that was slower than the quorum |
+//! | [`sealing`] | ending an epoch that has lost its quorum |
 
 mod admission;
 mod building;
@@ -22,7 +49,8 @@ use std::{
 };
 
 use axolotl_common::{
-    Epoch, Frontier, Gap, Hash, Height, PublicKey, Round, ValidatorSet, VolumeId,
+    CommitCertificate, Epoch, Frontier, Gap, Hash, Height, PublicKey, Round, ValidatorSet,
+    VolumeId, sim_assert,
 };
 use bytes::Bytes;
 
@@ -43,9 +71,9 @@ use crate::{
     heavy::{HEAVY_TIMEOUT, HeavyRounds},
     input::{Config, HeightStart, Input, Now, TimerId, TimerKind},
     latencies::Latencies,
-    liveness::{Ahead, AheadAction},
+    liveness::{Ahead, AheadAction, timeout},
     log_record::{LogEntry, LogRecord},
-    message::{Message, Payload, PolkaCertificate, SignedProposal, SignedVote},
+    message::{Message, Payload, PolkaCertificate, Proposal, SignedProposal, SignedVote},
     mutant,
     pace::Pace,
     signatures::Signer,
@@ -53,45 +81,66 @@ use crate::{
     validators::Committee,
 };
 
-/// The block that this node precommitted to at the height being decided.
+/// The block on which this node is locked at the current height.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
-    /// Epoch of the lock; rounds of different epochs do not compare.
+    /// Epoch of the lock. Rounds of different epochs cannot be compared.
     pub epoch: Epoch,
-    /// Height.
+    /// Height of the block.
     pub height: Height,
     /// Round of the precommit.
     pub round: Round,
     /// Hash of the block.
     pub block: Hash,
-    /// A quorum's prevotes for it.
+    /// The proof-of-lock: a quorum's prevotes for the block. `None` if this node has lost it.
     pub proof: Option<PolkaCertificate>,
-    /// The encoded block.
+    /// The encoded block. `None` if this node has lost it.
     pub bytes: Option<Bytes>,
 }
 
-/// Phase of a height.
+/// How far the current height has progressed.
 #[derive(Debug)]
 enum Phase {
-    /// The amnesia check has not passed; the records wait for their replay.
+    /// The amnesia check has not ended, or the registry has found this site to be an old copy. The
+    /// core gets no input, and the log records of the height wait here for their replay.
     Held(Vec<LogRecord>),
-    /// There is no reason to propose a block.
+    /// The first round has not started, because there is no reason yet to propose a block.
     Idle,
     /// Rounds are under way.
     Running,
-    /// Decided; waits for the next height.
+    /// A block is decided, and the driver waits for the next height.
     Decided,
-    /// The epoch is sealed: the core takes no more input. The lock from before is handed over.
+    /// The epoch is sealed, so the core takes no more input. The lock from before the seal is kept
+    /// for the recovery.
     Sealed(Option<Box<Lock>>),
 }
 
-/// A height that the chain has provably passed. The core still follows it, and may lock blocks that the node never precommitted.
+/// Marks a height at which this node does not sign, because the chain has provably passed it.
 struct Outrun {
-    /// The lock when the node stopped signing, which a recovery must learn.
+    /// The lock at the time when this node stopped signing, which a recovery must learn. The core
+    /// still follows the rounds, and may later lock a block that this node never precommitted.
     lock: Option<Lock>,
 }
 
-/// The height being decided.
+/// The fields that distinguish the proposals of one height.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ProposalKey {
+    round: Round,
+    block: Hash,
+    valid_round: Option<Round>,
+}
+
+impl ProposalKey {
+    fn of(proposal: &Proposal) -> Self {
+        Self {
+            round: proposal.round,
+            block: proposal.block,
+            valid_round: proposal.valid_round,
+        }
+    }
+}
+
+/// The state of the height being decided. It is replaced when another height or epoch starts.
 struct Current {
     start: HeightStart,
     /// When this node entered the height.
@@ -99,96 +148,125 @@ struct Current {
     committee: Committee,
     core: Core,
     phase: Phase,
-    /// Whether this node signs at this height.
+
+    /// Whether this node has been allowed to sign at this height. A lost vote that is discovered
+    /// afterwards stops the core from signing, but does not reset this flag.
     votes: bool,
-    /// Set if only the frontier keeps this node from signing at this height.
+    /// Set if nothing but the frontier keeps this node from signing at this height.
     outrun: Option<Outrun>,
+
+    /// The proposed blocks, with the results of their execution.
     bodies: Bodies,
-    /// Hashes that the proposer of a round signed, in order.
+    /// For each round, the hashes of the blocks that its proposer signed, in order of arrival.
     signed: BTreeMap<Round, Vec<Hash>>,
-    /// Rounds whose proposer's signature came with bytes that are not the block.
+    /// Rounds for which a signed proposal arrived with bytes that are not the proposed block.
     unmatched: BTreeSet<Round>,
-    /// For each proposer, a round and the bytes that were hashed during it for its proposals of other rounds and heights.
+    /// For each proposer, how many bytes were hashed for its proposals of other rounds and heights,
+    /// and during which round. The count starts at zero in each round.
     hashed: BTreeMap<PublicKey, (Round, usize)>,
-    /// Proposers that signed two blocks of one round: only their blocks that a quorum supports are executed.
+    /// Proposers that signed two blocks for one round. Their blocks are executed only once a quorum
+    /// has voted for them.
     banned: BTreeSet<PublicKey>,
-    /// Execution under way.
+
+    /// The execution of a proposed block that is under way.
     check: Option<Check>,
-    /// Round at the last review of the executions.
+    /// The core's round when [`Driver::review_checks`] last ran.
     round: Option<Round>,
-    /// Longest execution that ended in this round.
+    /// Duration of the longest execution that ended in the current round.
     slowest: Duration,
-    /// Whether a build or check was still running at the propose timeout of round 0.
+    /// Whether a block was still being built or executed at the propose timeout of round 0.
     overran: bool,
-    /// Lower bound of every timeout: see [`checks`].
+    /// Lower bound of the propose, prevote and precommit timeouts. Slow executions raise it: see
+    /// [`checks`].
     stretch: Duration,
-    /// Highest round of this height in which each validator sent a message.
+    /// For each validator, the highest round of this height in which it sent a message.
     heard: BTreeMap<PublicKey, Round>,
-    /// Proposals that the core has, by the fields that distinguish them.
-    fed: BTreeSet<(Round, Hash, Option<Round>)>,
-    /// Own proposals wait for a block of this round.
+    /// Proposals that the core has received. Further copies are not passed to the core.
+    fed: BTreeSet<ProposalKey>,
+
+    /// The round in which the core waits for this node to propose a block.
     building: Option<Round>,
-    /// Round for which a block is being built.
+    /// The round for which a block is being built.
     build: Option<Round>,
-    /// A block that was built and not proposed: if its round was over, the block waits for the next round in which
-    /// this node proposes.
+    /// A block that has been built but not proposed. If it was too late for its own round, it waits
+    /// for the next round in which this node proposes.
     built: Option<(Hash, Bytes)>,
 }
 
-/// The state machine. See the crate's page.
+/// The state machine that decides blocks. The [crate's documentation](crate) has its invariants.
 pub struct Driver {
     config: Config,
     signer: Signer,
+    /// Reads the headers of encoded blocks.
     summaries: Summaries,
+    /// The height being decided; `None` until the first height is entered.
     current: Option<Current>,
+    /// Authenticated messages for heights that the core cannot take yet.
     future: FutureMessages,
+
     amnesia: AmnesiaCheck,
-    /// What the disk has of it.
+    /// What the disk says that the log has lost. A turn that changes this also stores it.
     remembered: Amnesia,
+    /// The highest vote received from each validator, to answer that validator's amnesia check.
     highest: HighestVotes,
-    /// Received votes of each validator.
+    /// When votes last arrived from each validator.
     attendance: Attendance,
-    /// Distances between the validators.
+    /// Network latencies between the validators.
     latencies: Latencies,
-    /// Validators whose connection has closed, and that were not heard since.
+    /// Validators whose connection has closed, and from which no vote or proposal for the current
+    /// height has arrived since.
     suspects: BTreeSet<PublicKey>,
+
     /// The last vote that this node signed, as far back as its log goes.
     last_vote: Option<SignedVote>,
-    /// This epoch and all before it are sealed, durably.
+    /// The highest epoch that this node has sealed. The seal covers all earlier epochs too.
     sealed: Option<Epoch>,
-    /// The log lacks a seal of this epoch.
+    /// The highest epoch that this node has provably sealed although its log lacks the seal.
     lost_seal: Option<Epoch>,
-    /// The highest position that was proven from outside.
+    /// The highest position that a verified certificate or epoch record proves.
     frontier: Option<Frontier>,
-    /// See [`Input::Hold`].
+    /// Whether the registry has found this site to be an old copy of a chain that has continued
+    /// elsewhere. See [`Input::Hold`].
     is_old_copy: bool,
+
+    /// Decides when messages of later heights trigger a sync.
     ahead: Ahead,
+    /// Timers that are set, and have neither fired nor been cancelled.
     timers: BTreeSet<TimerId>,
+
+    /// Whether anything waits for a block, such as a transaction or an epoch record.
     work: bool,
-    /// See [`Input::OnlyHeavy`].
+    /// Whether everything that waits for a block is a heavy transaction.
     only_heavy: bool,
     heavy: HeavyRounds,
-    /// See [`Input::Backlog`].
+    /// Number of executable transactions that the last block left in the txpool.
     backlog: usize,
-    /// See [`Input::Quiet`].
+    /// Time since a transaction last became executable, as reported at the end of a pause.
     quiet: Duration,
-    /// This node is about to stop.
+    /// Whether this node is about to stop.
     leaves: bool,
+    /// Limits the execution time of the blocks that this node builds.
     budget: BuildBudget,
+    /// Decides how long this node lets transactions gather for its next block.
     pace: Pace,
+    /// Limits how often the leader skips the pause between heights.
     credit: BlockCredit,
     /// The highest [`Config::max_block_bytes`] of any height so far.
     highest_block_limit: usize,
-    /// Time of the present input.
+
+    /// Time of the input that is being processed.
     now: Now,
+    /// Number of messages broadcast since the process started.
     copies: u32,
-    /// When the certificate of the last block was last sent to a node that is behind.
+    /// When the head's certificate was last sent for a node that is behind.
     last_answer: Option<Now>,
     /// When a message of an unknown epoch last triggered a sync.
     last_epoch_sync: Option<Now>,
-    /// During a replay: records that are already in the log.
+    /// Set only during a replay: the encoded records being replayed, which are not logged again.
     logged: Option<BTreeSet<Vec<u8>>>,
+    /// Whether a fatal error has occurred. All further input is ignored.
     dead: bool,
+    /// The effects of the current turn so far.
     out: Vec<Effect>,
 }
 
@@ -197,6 +275,7 @@ impl Driver {
     pub fn new(config: Config) -> Self {
         let signer = Signer::new(config.chain, config.key.clone());
         let batch_timeout = Duration::from_millis(config.timing.batch_timeout_ms.unwrap_or(0));
+
         Self {
             signer,
             summaries: Summaries::new(config.summary),
@@ -236,9 +315,11 @@ impl Driver {
         }
     }
 
-    /// Takes over the stored result of [`Startup`](crate::Startup), before the replay.
+    /// Restores what the log is known to have lost, as [`Startup`](crate::Startup) determined it.
+    /// Must be called before [`Self::replay`].
     pub fn recall(&mut self, amnesia: Amnesia) {
-        (self.remembered, self.lost_seal) = (amnesia, amnesia.seal);
+        self.remembered = amnesia;
+        self.lost_seal = amnesia.seal;
     }
 
     /// Returns what the log is known to have lost.
@@ -249,9 +330,11 @@ impl Driver {
         }
     }
 
-    /// Starts the driver after the start of the process. `start` is the height above the chain's head, `records` the
-    /// contents of the consensus log, in order. Records of other heights and epochs serve only to find votes for
-    /// others' amnesia checks.
+    /// Starts the driver, once per process.
+    ///
+    /// `start` describes the height above the chain's head, and `records` is the whole consensus
+    /// log, in order. Only the records of that height and epoch are replayed. The others show what
+    /// this node has signed and sealed, and supply the answers to other nodes' amnesia checks.
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
         self.now = now;
         let result = self.first_height(now, start, records);
@@ -264,82 +347,16 @@ impl Driver {
         if self.dead {
             return Vec::new();
         }
+
         self.now = now;
-        let result = match input {
-            Input::Begin(start) => self.begin(now, start),
-            Input::Message(message) => self.receive(now, message),
-            Input::Timer(id) => self.elapsed(now, id),
-            Input::Built {
-                height,
-                round,
-                block,
-                bytes,
-                transactions,
-                gas,
-            } => self.built((height, round), block, bytes, (transactions, gas)),
-            Input::Checked {
-                height,
-                round,
-                block,
-                verdict,
-            } if self.height() == Some(height) => self.checked(round, block, &verdict),
-            Input::Checked { .. } => Ok(()),
-            Input::Work(work) => {
-                self.work = work;
-                let waits = self
-                    .timers
-                    .contains(&self.timer_id(TimerKind::NextBlock, Round(0)));
-                if work && (!waits || self.may_skip_pause()) {
-                    self.start_if_idle()
-                } else {
-                    Ok(())
-                }
-            }
-            Input::OnlyHeavy(only_heavy) => {
-                self.note_only_heavy(only_heavy);
-                Ok(())
-            }
-            Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder),
-            Input::Backlog(transactions) => {
-                self.backlog = transactions;
-                Ok(())
-            }
-            Input::Quiet(quiet) => {
-                self.quiet = quiet;
-                Ok(())
-            }
-            Input::Leave => self.leave(),
-            Input::HighestVoteSeen(testimony) => self.highest_vote_seen(now, &testimony),
-            Input::OwnVoteSeen(vote) => {
-                self.own_vote_seen(vote);
-                self.release(now)
-            }
-            Input::Certified(certificate) => self.certified(&certificate),
-            Input::EpochEnded(frontier) => {
-                self.raise_frontier(frontier);
-                Ok(())
-            }
-            Input::Hold(is_held) => {
-                self.is_old_copy = is_held && !mutant!(HoldIgnored);
-                self.release(now)
-            }
-            Input::SealSeen(note) => self.seal_seen(now, &note),
-            Input::RoundTrips(found) => {
-                if let Some(current) = &self.current {
-                    let validators = &current.start.validators;
-                    self.latencies.note_round_trips(&found, validators);
-                }
-                Ok(())
-            }
-            Input::Disconnected(peer) => {
-                self.suspect(peer);
-                Ok(())
-            }
-            Input::Agent(_) => Ok(()),
-        };
+        let result = self.handle_input(now, input);
+
+        // Many kinds of input can change the round, complete a quorum or deliver a block. So what
+        // to build, propose and execute is reviewed here, after every input.
         self.review_heavy_round();
         let result = result.and_then(|()| self.propose_built());
         self.review_checks();
+
         self.attendance.note_own(now, self.last_vote.as_ref());
         self.finish(result)
     }
@@ -349,26 +366,28 @@ impl Driver {
         self.current.as_ref().map(|current| current.start.height)
     }
 
-    /// Returns the epoch that governs the height being decided.
+    /// Returns the epoch that governs the current height.
     pub fn epoch(&self) -> Option<Epoch> {
-        self.current.as_ref().map(|c| c.committee.epoch())
+        let current = self.current.as_ref()?;
+        Some(current.committee.epoch())
     }
 
-    /// Returns the current round, if there is one.
+    /// Returns the current round, or `None` if the first round has not started.
     pub fn round(&self) -> Option<Round> {
-        self.current
-            .as_ref()
-            .and_then(|current| current.core.round())
+        self.current.as_ref()?.core.round()
     }
 
-    /// Returns how long slow executions may make a step of this height; zero when there was none.
+    /// Returns the length to which slow executions or a heavy round have extended the timeouts of
+    /// the current height, or zero if they have not been extended.
     pub fn stretch(&self) -> Duration {
-        match &self.current {
-            Some(current) if self.heavy.includes(current.start.height) => {
-                current.stretch.max(HEAVY_TIMEOUT)
-            }
-            Some(current) => current.stretch,
-            None => Duration::ZERO,
+        let Some(current) = &self.current else {
+            return Duration::ZERO;
+        };
+
+        if self.heavy.includes(current.start.height) {
+            current.stretch.max(HEAVY_TIMEOUT)
+        } else {
+            current.stretch
         }
     }
 
@@ -377,18 +396,18 @@ impl Driver {
         self.heavy.is_running()
     }
 
-    /// Returns the proposer of the present round.
+    /// Returns the proposer of the current round, or of round 0 if no round has started.
     pub fn proposer(&self) -> Option<PublicKey> {
         self.proposer_of(self.round().unwrap_or_default())
     }
 
-    /// Returns the proposer of a round of the height being decided.
+    /// Returns the proposer of a round of the current height.
     pub fn proposer_of(&self, round: Round) -> Option<PublicKey> {
         let current = self.current.as_ref()?;
         Some(*current.committee.proposer(round))
     }
 
-    /// Returns whether this node is a validator of the height being decided.
+    /// Returns whether this node is a validator of the current height.
     pub fn is_validator(&self) -> bool {
         let me = self.signer.me();
         self.current
@@ -396,83 +415,96 @@ impl Driver {
             .is_some_and(|current| current.committee.contains(&me))
     }
 
-    /// Returns whether this node signs at the height being decided: a validator with the volume that the epoch's
-    /// record names, whose amnesia check is through. A validator that only lags counts too.
+    /// Returns whether this node has been allowed to sign at the current height: it is a validator,
+    /// runs on the volume that the epoch record names, and has passed its amnesia check.
+    ///
+    /// A validator that only has to catch up on blocks of its own epoch counts too. So does one
+    /// that has become unfit during this height, which [`Self::is_unfit`] reports.
     pub fn votes(&self) -> bool {
-        self.current.as_ref().is_some_and(|current| {
-            current.votes || (current.outrun.is_some() && self.gap() == Gap::Blocks)
-        })
+        let Some(current) = &self.current else {
+            return false;
+        };
+
+        let is_only_catching_up = || current.outrun.is_some() && self.gap() == Gap::Blocks;
+        current.votes || is_only_catching_up()
     }
 
-    /// Returns where the head stands against the frontier.
+    /// Returns how far this node's head is behind the frontier.
     fn gap(&self) -> Gap {
-        let head = self
-            .epoch()
-            .zip(self.height())
-            .map(|(epoch, next)| Frontier::new(epoch, Height(next.0 - 1)));
-        self.frontier
-            .zip(head)
-            .map_or(Gap::None, |(frontier, head)| frontier.compare(&head))
+        let (Some(current), Some(frontier)) = (&self.current, self.frontier) else {
+            return Gap::None;
+        };
+
+        let head_height = Height(current.start.height.0 - 1);
+        frontier.compare(&Frontier::new(current.committee.epoch(), head_height))
     }
 
-    /// Returns whether the registry holds this validator as an old copy.
+    /// Returns whether this node is a validator that the registry keeps from starting to vote,
+    /// because its site is an old copy of a chain that has continued elsewhere.
     pub(crate) fn is_old_copy(&self) -> bool {
         self.is_old_copy && self.is_validator()
     }
 
-    /// Returns the volume that the record of the epoch names for this node, when it is another than this one: nothing
-    /// is signed in that epoch.
+    /// Returns the volume that the epoch record names for this node, if the node runs on another
+    /// one. The node then signs nothing in this epoch: its log lacks what the named volume signed.
     pub fn other_volume(&self) -> Option<VolumeId> {
         let current = self.current.as_ref()?;
         let member = current.start.validators.member(&self.signer.me())?;
-        let named = Some(member.volume_id).filter(|named| *named != self.config.volume);
-        named.filter(|_| !mutant!(VolumeIgnored))
+
+        let is_mismatch = member.volume_id != self.config.volume && !mutant!(VolumeIgnored);
+        is_mismatch.then_some(member.volume_id)
     }
 
-    /// Returns whether the amnesia check found that the log lacks something that this node signed: a vote, or a seal
-    /// of the epoch that governs the present height.
+    /// Returns whether the log lacks something that this node signed: a vote, or the seal of the
+    /// current epoch.
     pub fn is_unfit(&self) -> bool {
         self.amnesia.lost().is_some() || self.lost_this_seal()
     }
 
-    /// Returns whether this node waits for answers to [`Effect::AskHighestVotes`].
+    /// Returns whether the current height waits for answers to [`Effect::AskHighestVotes`], or for
+    /// the registry to lift its hold. Until then, the messages of the height are only buffered.
     pub fn awaits_answers(&self) -> bool {
         self.current
             .as_ref()
             .is_some_and(|current| matches!(current.phase, Phase::Held(_)))
     }
 
-    /// Returns the lock, if this node precommitted to a block at the height being decided.
+    /// Returns the lock at the current height. A node that follows the rounds without signing has
+    /// a lock too, although it has not precommitted.
     pub fn lock(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
         match &current.phase {
             Phase::Sealed(lock) => return lock.as_deref().cloned(),
-            // The core has no state yet; the log has.
+            // The log has not been replayed yet, so the core does not know the lock.
             Phase::Held(records) => return sealing::lock_in(records, &self.signer.me(), current),
-            _ => {}
+            Phase::Idle | Phase::Running | Phase::Decided => {}
         }
+
         let mut lock = current.core.lock()?;
         if let Some(proof) = &mut lock.proof {
-            // As it is read from the log.
+            // A proof that is read from the log is sorted by key. Sort this one too, so that the
+            // lock is the same before and after a restart.
             proof.signatures.sort_unstable_by_key(|(key, _)| *key);
         }
+
+        let body = current.bodies.get(&lock.block);
         Some(Lock {
             epoch: current.committee.epoch(),
             height: current.start.height,
             round: lock.round,
             block: lock.block,
             proof: lock.proof,
-            bytes: current.bodies.get(&lock.block).map(|b| b.bytes.clone()),
+            bytes: body.map(|body| body.bytes.clone()),
         })
     }
 
-    /// Returns the highest vote of a validator that this node has received: the answer to that validator's amnesia
-    /// check. Available at any time, also before this node's own check has passed.
+    /// Returns the highest vote received from a validator, which is the answer to that validator's
+    /// amnesia check. It is available even before this node's own check has passed.
     pub fn highest_vote_of(&self, key: &PublicKey) -> Option<&SignedVote> {
         self.highest.of(key)
     }
 
-    /// Returns the received votes of each validator of the epoch in force, including this node.
+    /// Returns when each validator of the current epoch last voted, including this node.
     pub fn last_votes(&self) -> impl Iterator<Item = &LastVote> {
         self.attendance.last_votes()
     }
@@ -482,7 +514,7 @@ impl Driver {
         self.attendance.last_signed()
     }
 
-    /// Returns the configuration, with the limits of the height being decided.
+    /// Returns the configuration, with the limits of the current height.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
@@ -492,24 +524,23 @@ impl Driver {
         self.config.volume
     }
 
-    /// Returns the validators of the height being decided.
+    /// Returns the validators of the current height.
     pub(crate) fn validators(&self) -> Option<&ValidatorSet> {
         let current = self.current.as_ref()?;
         Some(&current.start.validators)
     }
 
-    /// Returns when this node entered the height being decided.
+    /// Returns when this node entered the current height.
     pub(crate) fn entered(&self) -> Option<Now> {
         self.current.as_ref().map(|current| current.entered)
     }
 
-    /// Returns whether the height waits for nothing but its empty block.
+    /// Returns whether the current height is idle, and waits only for its empty block to be due.
     pub(crate) fn is_resting(&self) -> bool {
-        let timer = self.timer_id(TimerKind::EmptyBlock, Round(0));
-        !self.dead && self.timers.contains(&timer)
+        !self.dead && self.is_timer_set(TimerKind::EmptyBlock, Round(0))
     }
 
-    /// Starts a resting height before its empty block is due.
+    /// Starts the first round of an idle height now, as if its empty block were due.
     pub(crate) fn stop_resting(&mut self, now: Now) -> Vec<Effect> {
         let timer = self.timer_id(TimerKind::EmptyBlock, Round(0));
         self.out.push(Effect::CancelTimer(timer));
@@ -521,28 +552,102 @@ impl Driver {
         self.attendance.note_connected(peers);
     }
 
-    /// Returns whether another node may have the seat of this validator, as far as this node sees.
+    /// Returns whether a validator has stopped voting or has equivocated, as far as this node sees.
+    /// Its seat may then go to another node.
     pub(crate) fn is_silent(&self, now: Now, validator: &PublicKey) -> bool {
         self.attendance.is_silent(now, validator)
     }
 
-    /// See [`Attendance::is_voting`].
+    /// Returns whether a change of the validator set may count on this validator's vote. See
+    /// [`Attendance::is_voting`].
     pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
         self.attendance.is_voting(now, validator)
     }
 
+    /// Returns whether this node is the proposer of round 0 of the current height.
+    fn is_leader(&self) -> bool {
+        self.proposer_of(Round(0)) == Some(self.signer.me())
+    }
+
+    fn is_decided(&self) -> bool {
+        self.current
+            .as_ref()
+            .is_some_and(|current| matches!(current.phase, Phase::Decided))
+    }
+
+    fn is_replaying(&self) -> bool {
+        self.logged.is_some()
+    }
+
+    fn handle_input(&mut self, now: Now, input: Input) -> Result<(), FatalError> {
+        match input {
+            Input::Begin(start) => self.begin(now, start)?,
+            Input::Message(message) => self.receive(now, message)?,
+            Input::Timer(id) => self.elapsed(now, id)?,
+            Input::Built {
+                height,
+                round,
+                block,
+                bytes,
+                transactions,
+                gas,
+            } => self.built(height, round, block, bytes, transactions, gas),
+            Input::Checked {
+                height,
+                round,
+                block,
+                verdict,
+            } => {
+                if self.height() == Some(height) {
+                    self.checked(round, block, &verdict)?;
+                }
+            }
+            Input::Work(has_work) => self.on_work(has_work)?,
+            Input::OnlyHeavy(has_only_heavy_work) => self.note_only_heavy(has_only_heavy_work),
+            Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder)?,
+            Input::Backlog(transactions) => self.backlog = transactions,
+            Input::Quiet(duration) => self.quiet = duration,
+            Input::Leave => self.leave()?,
+            Input::HighestVoteSeen(answer) => self.highest_vote_seen(now, &answer)?,
+            Input::OwnVoteSeen(vote) => {
+                self.own_vote_seen(vote);
+                self.release(now)?;
+            }
+            Input::Certified(certificate) => self.certified(&certificate)?,
+            Input::EpochEnded(frontier) => self.raise_frontier(frontier),
+            Input::Hold(is_old_copy) => {
+                self.is_old_copy = is_old_copy && !mutant!(HoldIgnored);
+                self.release(now)?;
+            }
+            Input::SealSeen(note) => self.seal_seen(now, &note)?,
+            Input::RoundTrips(round_trips) => self.on_round_trips(&round_trips),
+            Input::Disconnected(peer) => self.suspect(peer),
+            Input::Agent(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Ends a turn, and returns its effects in the order in which they must be performed.
+    ///
+    /// After an error the only effect is [`Effect::Fatal`], so that nothing is logged or sent from
+    /// a state that may be inconsistent.
     fn finish(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
         self.logged = None;
-        if self.amnesia() != self.remembered {
-            self.remembered = self.amnesia();
-            self.out.push(Effect::Remember(self.remembered));
+
+        // A known loss must survive a restart: the peers that exposed it may be gone by then.
+        let amnesia = self.amnesia();
+        if amnesia != self.remembered {
+            self.remembered = amnesia;
+            self.out.push(Effect::Remember(amnesia));
         }
+
         let effects = std::mem::take(&mut self.out);
         for effect in &effects {
             if let Effect::Misbehaviour(evidence) = effect {
                 self.attendance.note_contradiction(*evidence.validator());
             }
         }
+
         match result {
             Ok(()) => in_one_turn(effects),
             Err(error) => {
@@ -552,28 +657,49 @@ impl Driver {
         }
     }
 
-    /// Feeds the core and turns its events into effects.
+    /// Passes an input to the core, and turns the resulting events into effects.
     fn feed(&mut self, input: CoreInput) -> Result<(), FatalError> {
-        // The only way into the core: no input passes once the epoch is sealed.
+        // Every input reaches the core through this function, so this one check enforces the seal.
         if self.is_sealed() {
             return Ok(());
         }
+        sim_assert!(
+            !(self.core_is_signing() && self.is_unfit()),
+            "the core of an unfit node does not sign"
+        );
+        sim_assert!(
+            !(self.core_is_signing() && self.is_outrun()),
+            "the core does not sign behind the frontier"
+        );
+
         let Some(current) = &mut self.current else {
             return Ok(());
         };
+        sim_assert!(
+            matches!(current.phase, Phase::Running | Phase::Decided),
+            "the core gets input only after its height has started"
+        );
+
         let events = current.core.apply(input, &mut self.signer)?;
         for event in events {
-            self.event(event);
+            self.on_core_event(event);
         }
         Ok(())
     }
 
-    fn event(&mut self, event: CoreEvent) {
+    /// Returns whether the core signs votes and proposals, rather than only following the rounds.
+    fn core_is_signing(&self) -> bool {
+        self.current
+            .as_ref()
+            .is_some_and(|current| current.core.votes())
+    }
+
+    fn on_core_event(&mut self, event: CoreEvent) {
         match event {
             CoreEvent::Append(entry) => self.append(entry),
-            CoreEvent::PublishVote(vote) => {
-                self.latencies.note_vote(self.now, &vote.vote);
-                self.broadcast(Payload::Vote(vote));
+            CoreEvent::PublishVote(signed) => {
+                self.latencies.note_vote(self.now, &signed.vote);
+                self.broadcast(Payload::Vote(signed));
             }
             CoreEvent::PublishProposal(proposal) => self.publish_proposal(proposal),
             CoreEvent::PublishPolka(certificate) => self.broadcast(Payload::Polka(certificate)),
@@ -581,95 +707,118 @@ impl Driver {
             CoreEvent::SetTimer(kind, round) => {
                 let after = self.step_timeout(kind, round);
                 self.set_timer(kind, round, after);
+
+                // The leader's connection may have closed before the wait for its proposal began.
                 if kind == TimerKind::Propose {
                     self.start_grace_period();
                 }
             }
             CoreEvent::CancelTimer(kind, round) => self.cancel_timer(kind, round),
-            CoreEvent::CancelTimers => self.cancel_step_timers(),
+            CoreEvent::CancelTimers => self.cancel_round_timers(),
             CoreEvent::BuildBlock(round) => self.build(round),
-            CoreEvent::Decided(certificate) => self.decided(certificate),
+            CoreEvent::Decided(certificate) => self.on_decided(certificate),
             CoreEvent::Misbehaviour(evidence) => self.out.push(Effect::Misbehaviour(evidence)),
         }
     }
 
+    /// Appends an entry to the consensus log, unless it is being replayed from there.
     fn append(&mut self, entry: LogEntry) {
-        if self.current.is_none() {
+        sim_assert!(!self.is_sealed(), "the current epoch is not sealed");
+
+        let Some(current) = &self.current else {
             return;
-        }
+        };
+        let epoch = current.committee.epoch();
+        let height = current.start.height;
+
         if let LogEntry::Vote(vote) = &entry {
-            // A round certificate can bring back a lost vote, without the lock that went with it.
+            // A peer's round certificate can contain a vote that this node signed and then lost.
+            // Register the loss before logging that vote. Otherwise the log would look complete
+            // again, although it still lacks the lock that went with the vote.
             if self.amnesia.lost().is_some() {
                 self.own_vote_seen(*vote);
             }
             self.highest.note(vote);
             self.note_own(vote);
         }
-        let Some(current) = &self.current else {
-            return;
-        };
+
         let record = LogRecord {
-            epoch: current.committee.epoch(),
-            height: current.start.height,
+            epoch,
+            height,
             entry,
         };
-        let known = |logged: &BTreeSet<Vec<u8>>| logged.contains(&record.encode());
-        if !self.logged.as_ref().is_some_and(known) {
+        let is_already_logged = self
+            .logged
+            .as_ref()
+            .is_some_and(|replayed| replayed.contains(&record.encode()));
+        if !is_already_logged {
             self.out.push(Effect::Append(record));
         }
     }
 
     fn broadcast(&mut self, payload: Payload) {
-        // Copies differ within one start by the counter, and between starts by the incarnation.
+        // Gossip drops a message that it has seen before, so each broadcast gets a unique number.
+        // The counter makes it unique within this process, and the incarnation across restarts.
         self.copies = self.copies.wrapping_add(1);
         let copy = (self.config.incarnation << 32) | u64::from(self.copies);
+
         self.out.push(Effect::Broadcast(Message { copy, payload }));
     }
 
-    fn publish_proposal(&mut self, proposal: SignedProposal) {
-        let place = (proposal.proposal.height, proposal.proposal.round);
+    /// Broadcasts a proposal together with its block, of which the core knows only the hash.
+    fn publish_proposal(&mut self, signed: SignedProposal) {
+        let proposal = signed.proposal;
+        let height_and_round = (proposal.height, proposal.round);
         self.latencies
-            .note_proposal(self.now, place, proposal.proposal.proposer);
-        let block = proposal.proposal.block;
-        let bytes = self
+            .note_proposal(self.now, height_and_round, proposal.proposer);
+
+        let block = proposal.block;
+        let body = self
             .current
             .as_ref()
-            .and_then(|current| current.bodies.get(&block))
-            .map(|body| body.bytes.clone());
-        match bytes {
-            Some(block) => self.broadcast(Payload::Proposal { proposal, block }),
-            None => {
-                tracing::warn!(%block, "the proposal's data is no longer available; not sending it");
-            }
-        }
+            .and_then(|current| current.bodies.get(&block));
+        let Some(body) = body else {
+            tracing::warn!(%block, "the proposal's data is no longer available; not sending it");
+            return;
+        };
+
+        let bytes = body.bytes.clone();
+        self.broadcast(Payload::Proposal {
+            proposal: signed,
+            block: bytes,
+        });
     }
 
-    fn decided(&mut self, certificate: axolotl_common::CommitCertificate) {
+    /// Ends the current height, and has the decided block stored or fetched.
+    fn on_decided(&mut self, certificate: CommitCertificate) {
         let Some(current) = &mut self.current else {
             return;
         };
         current.phase = Phase::Decided;
         current.building = None;
-        // A decided block is stored at once: it waits for no build and no check.
+
+        // Cancel any build or execution first, so that storing the block does not wait for it.
         self.abandon();
+
         let Some(current) = &self.current else {
             return;
         };
-        let body = current.bodies.get(&certificate.block);
-        match body.filter(|body| body.state == BodyState::Valid) {
-            Some(body) => {
+        match current.bodies.get(&certificate.block) {
+            Some(body) if body.state == BodyState::Valid => {
                 let bytes = body.bytes.clone();
                 self.vote_late(&certificate);
                 self.out.push(Effect::Commit { certificate, bytes });
             }
-            // The block was dropped to make room: others have it.
-            None => self.out.push(Effect::Behind {
+            // The block was evicted to make room for other blocks. Fetch it from a peer by sync.
+            _ => self.out.push(Effect::Behind {
                 height_seen: certificate.height.next(),
             }),
         }
-        self.cancel_step_timers();
+
+        self.cancel_round_timers();
     }
 
+    /// Returns the ID of a timer of the current height.
     fn timer_id(&self, kind: TimerKind, round: Round) -> TimerId {
         TimerId {
             height: self.height().unwrap_or_default(),
@@ -678,7 +827,11 @@ impl Driver {
         }
     }
 
-    fn set_timer(&mut self, kind: TimerKind, round: Round, after: std::time::Duration) {
+    fn is_timer_set(&self, kind: TimerKind, round: Round) -> bool {
+        self.timers.contains(&self.timer_id(kind, round))
+    }
+
+    fn set_timer(&mut self, kind: TimerKind, round: Round, after: Duration) {
         let id = self.timer_id(kind, round);
         self.timers.insert(id);
         self.out.push(Effect::SetTimer { id, after });
@@ -691,8 +844,8 @@ impl Driver {
         }
     }
 
-    /// Cancels the timers of the core.
-    fn cancel_step_timers(&mut self) {
+    /// Cancels the timers of the core, and the grace period that stands in for its propose timeout.
+    fn cancel_round_timers(&mut self) {
         self.cancel_timers(|kind| {
             !matches!(
                 kind,
@@ -705,26 +858,34 @@ impl Driver {
         });
     }
 
-    fn cancel_timers(&mut self, which: impl Fn(TimerKind) -> bool) {
-        let gone: Vec<_> = self
+    fn cancel_timers(&mut self, should_cancel: impl Fn(TimerKind) -> bool) {
+        let cancelled: Vec<_> = self
             .timers
             .iter()
             .copied()
-            .filter(|id| which(id.kind))
+            .filter(|id| should_cancel(id.kind))
             .collect();
-        for id in gone {
+
+        for id in cancelled {
             self.timers.remove(&id);
             self.out.push(Effect::CancelTimer(id));
         }
     }
 
+    /// Returns the interval at which validators repeat the votes of an unfinished round. The driver
+    /// also uses it to rate-limit its requests for a sync and its answers to lagging nodes.
+    fn rebroadcast_interval(&self) -> Duration {
+        timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0))
+    }
+
+    /// Reacts to peers that are at a later height, by waiting or by requesting a sync.
     fn act_ahead(&mut self, action: AheadAction) {
         match action {
             AheadAction::Wait => {}
             AheadAction::Grace(after) => self.set_timer(TimerKind::Behind, Round(0), after),
-            AheadAction::Sync(height_seen, pause) => {
+            AheadAction::Sync(height_seen, retry_after) => {
                 self.out.push(Effect::Behind { height_seen });
-                self.set_timer(TimerKind::Behind, Round(0), pause);
+                self.set_timer(TimerKind::Behind, Round(0), retry_after);
             }
         }
     }

@@ -17,7 +17,7 @@ use super::*;
 use crate::test_support::{chain, key, set, testimony};
 
 #[test]
-fn nothing_reaches_a_sealed_core() {
+fn after_a_seal_no_input_causes_a_signature_or_changes_the_lock() {
     let benches: [fn() -> Bench; 4] = [
         || Bench::new(1),
         || Bench::new(1).answered(),
@@ -92,7 +92,7 @@ fn the_seal_is_durable_before_it_is_reported() {
 }
 
 #[test]
-fn only_certificates_move_a_sealed_node_on() {
+fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
     let mut bench = Bench::locked();
     bench.seal(EPOCH.0);
     let certificate = CommitCertificate {
@@ -151,7 +151,7 @@ fn only_certificates_move_a_sealed_node_on() {
 }
 
 #[test]
-fn an_epoch_above_the_seal_is_voted_on() {
+fn a_sealed_validator_votes_again_in_a_later_epoch() {
     for restart in [false, true] {
         let mut bench = Bench::locked();
         bench.seal(EPOCH.0);
@@ -177,7 +177,7 @@ fn an_epoch_above_the_seal_is_voted_on() {
 }
 
 #[test]
-fn a_learner_that_sealed_stays_silent_when_it_becomes_a_member() {
+fn a_learner_that_becomes_a_validator_does_not_vote_in_an_epoch_it_has_sealed() {
     let mut bench = Bench::new(9);
     bench.seal(4);
     let effects = bench.step(message(Payload::Vote(vote_of(
@@ -217,7 +217,7 @@ fn a_learner_that_sealed_stays_silent_when_it_becomes_a_member() {
 }
 
 #[test]
-fn a_statement_says_what_the_log_holds() {
+fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
     let mut bench = Bench::locked();
     bench.step(vote(4, VoteKind::Precommit, None));
     let statement = bench.statement();
@@ -267,7 +267,7 @@ fn a_statement_says_what_the_log_holds() {
 }
 
 #[test]
-fn a_proof_that_came_as_a_whole_is_stated_too() {
+fn a_recovery_statement_reports_a_lock_whose_proof_arrived_as_one_certificate() {
     let mut bench = Bench::new(1).answered();
     bench.step(proposal(1));
     bench.checked(1);
@@ -280,7 +280,7 @@ fn a_proof_that_came_as_a_whole_is_stated_too() {
 }
 
 #[test]
-fn who_has_not_precommitted_states_no_lock() {
+fn a_node_that_has_not_precommitted_reports_no_lock() {
     // A prevote is no lock, and neither is a follower's view of others' prevotes.
     let mut prevoted = Bench::new(1).answered();
     prevoted.step(proposal(1));
@@ -314,7 +314,7 @@ fn who_has_not_precommitted_states_no_lock() {
 }
 
 #[test]
-fn a_log_that_lost_the_proof_or_the_block_states_nothing() {
+fn a_recovery_statement_fails_if_the_log_lost_the_locked_block_or_its_proof() {
     let bench = Bench::locked();
     for (lost, keep) in [
         (
@@ -346,7 +346,7 @@ fn note(author: u8, epoch: u64) -> SealNote {
 }
 
 #[test]
-fn a_member_whose_seal_is_known_to_others_only_votes_no_more() {
+fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
     for answered in [false, true] {
         let mut bench = Bench::new(1);
         if answered {
@@ -392,7 +392,7 @@ fn a_member_whose_seal_is_known_to_others_only_votes_no_more() {
 }
 
 #[test]
-fn a_member_that_knows_its_seal_is_fit() {
+fn a_reported_seal_makes_a_validator_unfit_only_if_its_log_lacks_the_seal() {
     let mut bench = Bench::new(1).answered();
     bench.seal(EPOCH.0);
     assert!(bench.step(Input::SealSeen(note(1, 3))).is_empty());
@@ -404,7 +404,7 @@ fn a_member_that_knows_its_seal_is_fit() {
 }
 
 #[test]
-fn a_vote_of_its_own_that_it_did_not_sign_is_noticed_by_a_sealed_member() {
+fn a_sealed_validator_becomes_unfit_on_an_unknown_vote_signed_with_its_key() {
     let mut bench = Bench::locked();
     bench.seal(EPOCH.0);
     let own = bench

@@ -1,10 +1,21 @@
-//! The end of an epoch whose quorum is lost: the seal, and the statement about the state before it.
+//! Sealing an epoch that has lost its quorum, and reporting this node's state for the recovery.
 //!
-//! After the seal no input reaches the core of the sealed epoch or of an earlier one; [`Driver::feed`] is the only
-//! way there, and closed. Certificates still move the node to further heights, and an epoch above the sealed one
-//! works as usual.
+//! A *seal* is this node's irreversible promise to stop voting in an epoch and all earlier ones.
+//! The node's *statement* reports its head, lock and last votes, from which the recovery learns
+//! whether a block above the head may have been decided.
+//!
+//! After the seal, no input reaches the core of a sealed epoch: [`Driver::feed`] is the only
+//! way into the core, and drops all input. Certified blocks still move the node to later heights,
+//! and an epoch above the sealed one works as usual.
 
 use std::collections::BTreeMap;
+
+use axolotl_common::{
+    CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
+    membership::MAX_MEMBERS,
+    recovery::{Ballot, SealNote, StatedLock, Statement},
+    sim_assert,
+};
 
 use super::{Current, Driver, Lock, Phase};
 use crate::{
@@ -14,45 +25,48 @@ use crate::{
     message::{PolkaCertificate, SignedVote},
     mutant,
 };
-use axolotl_common::{
-    CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
-    membership::MAX_MEMBERS,
-    recovery::{Ballot, SealNote, StatedLock, Statement},
-};
 
-/// The end of the chain, as a statement describes it.
+/// The head of this node's chain, as its statement reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatedHead {
     /// Height of the last block.
     pub height: Height,
     /// Hash of that block.
     pub hash: Hash,
-    /// Proof that the block is final, where a certificate is one.
+    /// Proof that the block is final. `None` for the genesis block, and for a block that a recovery
+    /// record has made final.
     pub certificate: Option<CommitCertificate>,
-    /// Epoch that governs the height above.
+    /// Epoch that governs the next height.
     pub governing: Epoch,
 }
 
-/// The part of the lock that the log lost: such a node is no survivor.
+/// The part of a lock that the log has lost. A node with such a log does not count as a survivor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LostLock {
-    /// The quorum's prevotes.
+    /// The quorum's prevotes for the locked block.
     #[error("the proof of the lock is missing")]
     Proof,
-    /// The block.
+    /// The bytes of the locked block.
     #[error("the block of the lock is missing")]
     Block,
 }
 
 impl Driver {
-    /// Seals `epoch` and all before it: [`Effect::Append`] of the seal, [`Effect::Flush`], then [`Effect::Sealed`];
-    /// if they are sealed already, only the last. A seal cannot be undone. After [`Effect::Fatal`] there must be no
-    /// further input.
+    /// Seals `epoch` and all earlier epochs. A seal cannot be undone.
+    ///
+    /// The effects are the [`Effect::Append`] of the seal, an [`Effect::Flush`], and then
+    /// [`Effect::Sealed`]. If the epoch is already sealed, the only effect is the last of these.
+    /// After [`Effect::Fatal`] there must be no further input.
     pub fn seal(&mut self, epoch: Epoch) -> Vec<Effect> {
-        let Some(height) = self.height().filter(|_| !self.dead) else {
+        if self.dead {
+            return Vec::new();
+        }
+        let Some(height) = self.height() else {
             return Vec::new();
         };
-        if self.sealed.is_none_or(|sealed| sealed < epoch) {
+
+        let is_new_seal = self.sealed.is_none_or(|sealed| sealed < epoch);
+        if is_new_seal {
             if !mutant!(SealNotLogged) {
                 self.out.push(Effect::Append(LogRecord {
                     epoch,
@@ -61,55 +75,73 @@ impl Driver {
                 }));
             }
             self.sealed = Some(epoch);
+
+            // The seal may be for an epoch below the current one, which then continues.
             if self.is_sealed() {
                 self.close();
             }
         }
-        let epoch = self.sealed.unwrap_or(epoch);
-        self.out.push(Effect::Sealed { epoch });
+
+        // Report the highest sealed epoch, which may be above the requested one.
+        self.out.push(Effect::Sealed {
+            epoch: self.sealed.unwrap_or(epoch),
+        });
         self.finish(Ok(()))
     }
 
-    /// Returns the epoch that is sealed together with all before it.
+    /// Returns the highest sealed epoch. All earlier epochs are sealed too.
     pub fn sealed(&self) -> Option<Epoch> {
         self.sealed
     }
 
-    /// Returns the epoch of which the log lacks the seal, if others hold this node's signed statement that it is
-    /// sealed.
+    /// Returns the highest epoch whose seal is missing from the log, although other nodes hold this
+    /// node's signed statement that it has sealed that epoch.
     pub fn lost_seal(&self) -> Option<Epoch> {
         self.lost_seal
     }
 
-    /// Returns this node's statement for a seal of `epoch` (in a dry run, the statement that it would make): the head
-    /// by the chain, the lock at the height above the head with its proof, the last vote signed and the highest vote
-    /// seen of every other member. `carries` reads the number of the planned record in an encoded block.
+    /// Returns this node's statement for a seal of `epoch`, or in a dry run the one it would make.
     ///
-    /// Needs no amnesia check: the reader of the statement compares it with what others hold of this node.
+    /// The statement has the head, the lock at the next height with its proof, this node's last
+    /// vote, and the highest vote received from each other validator. `read_record_epoch` returns
+    /// the epoch of the planned record that an encoded block carries, if any.
+    ///
+    /// The amnesia check need not have passed: the recovery compares the statement with the votes
+    /// of this node that the other survivors report.
     ///
     /// # Errors
-    /// When the proof or the block of the lock is missing: then the log lost records, and this node is no survivor.
+    /// If the log has lost the proof or the block of the lock. This node is then not a survivor.
     pub fn statement(
         &self,
         epoch: Epoch,
         ballot: Ballot,
         head: StatedHead,
-        carries: impl Fn(&[u8]) -> Option<Epoch>,
+        read_record_epoch: impl Fn(&[u8]) -> Option<Epoch>,
     ) -> Result<Statement, LostLock> {
-        let me = self.signer.me();
-        let lock = self
+        // The chain may already have stored the block of the driver's current height. A lock at
+        // that height no longer matters.
+        let lock_above_head = self
             .precommitted()
             .filter(|lock| lock.height == head.height.next())
             .filter(|lock| lock.round == Round(0) || !mutant!(LaterLockHidden));
-        let lock = match lock {
+        let stated_lock = match lock_above_head {
+            Some(lock) => {
+                let proof = lock.proof.ok_or(LostLock::Proof)?;
+                let bytes = lock.bytes.ok_or(LostLock::Block)?;
+                Some(StatedLock {
+                    proof,
+                    carries: read_record_epoch(&bytes),
+                })
+            }
             None => None,
-            Some(lock) => Some(StatedLock {
-                proof: lock.proof.ok_or(LostLock::Proof)?,
-                carries: carries(&lock.bytes.ok_or(LostLock::Block)?),
-            }),
         };
-        let others = self.highest.all();
-        let others = others.filter(|vote| vote.vote.validator != me);
+
+        let me = self.signer.me();
+        let votes_of_others = self
+            .highest
+            .all()
+            .filter(|signed| signed.vote.validator != me);
+
         Ok(Statement {
             author: me,
             volume: self.config.volume,
@@ -119,34 +151,48 @@ impl Driver {
             head_hash: head.hash,
             certificate: head.certificate,
             governing: head.governing,
-            lock,
+            lock: stated_lock,
             last_vote: self.last_vote,
-            seen: others.take(MAX_MEMBERS).copied().collect(),
+            seen: votes_of_others.take(MAX_MEMBERS).copied().collect(),
         })
     }
 
-    /// Returns the lock, if this node itself precommitted: a core that only follows the rounds has one, too.
+    /// Returns the lock, but only if this node has signed the precommit for it. A core that follows
+    /// the rounds without signing locks blocks too, and a recovery must not count those locks.
     pub(super) fn precommitted(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
-        match current.phase {
-            Phase::Held(_) | Phase::Sealed(_) => self.lock(),
-            _ if let Some(outrun) = &current.outrun => outrun.lock.clone(),
-            _ => self.lock().filter(|_| current.votes),
+
+        // In these phases the lock comes from the logged precommit, or was saved when sealing.
+        if matches!(current.phase, Phase::Held(_) | Phase::Sealed(_)) {
+            return self.lock();
+        }
+
+        if let Some(behind_frontier) = &current.outrun {
+            behind_frontier.lock.clone()
+        } else if current.votes {
+            self.lock()
+        } else {
+            None
         }
     }
 
-    /// Returns whether the epoch that governs the present height is sealed.
+    /// Returns whether the epoch of the current height is sealed.
     pub(super) fn is_sealed(&self) -> bool {
         self.epoch()
             .is_some_and(|epoch| self.sealed.is_some_and(|sealed| epoch <= sealed))
     }
 
-    /// Closes the core of the present height, and keeps its lock.
+    /// Stops all activity at the current height of a sealed epoch, and saves the lock.
     pub(super) fn close(&mut self) {
+        sim_assert!(self.is_sealed(), "the current epoch is sealed");
+
         let lock = self.precommitted();
+
+        // The timer that triggers a sync keeps running: a sealed node still fetches decided blocks.
         self.abandon();
         self.cancel_timers(|kind| kind != TimerKind::Behind);
         self.future.clear();
+
         if let Some(current) = &mut self.current {
             current.phase = Phase::Sealed(lock.map(Box::new));
             current.outrun = None;
@@ -156,46 +202,66 @@ impl Driver {
         }
     }
 
-    pub(super) fn note_own(&mut self, vote: &SignedVote) {
-        let newer = |last: &SignedVote| last.vote.position() < vote.vote.position();
-        if vote.vote.validator == self.signer.me() && self.last_vote.as_ref().is_none_or(newer) {
-            self.last_vote = Some(*vote);
+    /// Remembers a logged vote as this node's last, if it is its own and the highest so far.
+    pub(super) fn note_own(&mut self, signed: &SignedVote) {
+        if signed.vote.validator != self.signer.me() {
+            return;
+        }
+
+        let is_highest = self
+            .last_vote
+            .is_none_or(|last| last.vote.position() < signed.vote.position());
+        if is_highest {
+            self.last_vote = Some(*signed);
         }
     }
 
-    /// Returns whether the log lacks the seal of the epoch that governs the present height.
+    /// Returns whether this node has sealed the current epoch, but its log has lost the seal.
     pub(super) fn lost_this_seal(&self) -> bool {
         self.epoch()
             .is_some_and(|epoch| self.lost_seal.is_some_and(|lost| epoch <= lost))
     }
 
-    /// Handles this node's own signed statement that it is sealed, shown by another node.
+    /// Handles another node's proof that this node has sealed an epoch. If the log lacks that seal,
+    /// the log was rolled back, and this node must still keep its promise not to vote in the epoch.
     pub(super) fn seal_seen(&mut self, now: Now, note: &SealNote) -> Result<(), FatalError> {
-        let known = self.sealed.max(self.lost_seal);
-        if known.is_some_and(|known| note.epoch <= known) {
+        let highest_known_seal = self.sealed.max(self.lost_seal);
+        if highest_known_seal.is_some_and(|known| note.epoch <= known) {
             return Ok(());
         }
         if !note.verify(&self.config.chain, &self.signer.me()) {
-            tracing::warn!(epoch = %note.epoch, "received a seal in this node's name that it did not sign");
+            tracing::warn!(
+                epoch = %note.epoch,
+                "received a seal in this node's name that it did not sign"
+            );
             return Ok(());
         }
+
         self.lost_seal = Some(note.epoch);
         self.out.push(Effect::SealLost { epoch: note.epoch });
+
+        // If the height is already open, stop its core from signing.
         if self.lost_this_seal()
-            && !self.is_held()
+            && !self.awaits_answers()
             && let Some(current) = &mut self.current
         {
             current.core.silence();
             current.building = None;
             current.votes = false;
         }
+
+        // A node that may not sign in this epoch no longer has to wait for the amnesia check.
         self.release(now)
     }
 }
 
-/// Returns the lock in the log of a height: the block of the node's last precommit for a block, with the prevotes for
-/// it. All of that was durable before the precommit was sent.
+/// Reads this node's lock from the log records of the current height.
+///
+/// The lock is the block of this node's last precommit that is not for nil. The block and its
+/// prevotes were durable before that precommit was sent, so only a damaged log lacks them.
 pub(super) fn lock_in(records: &[LogRecord], me: &PublicKey, current: &Current) -> Option<Lock> {
+    let epoch = current.committee.epoch();
+    let height = current.start.height;
     let entries = || records.iter().map(|record| &record.entry);
     let votes = || {
         entries().filter_map(|entry| match entry {
@@ -203,28 +269,31 @@ pub(super) fn lock_in(records: &[LogRecord], me: &PublicKey, current: &Current) 
             _ => None,
         })
     };
-    let own = votes().filter(|signed| signed.vote.validator == *me);
-    let (round, block) = own
-        .filter(|signed| signed.vote.kind == VoteKind::Precommit)
+
+    let (round, block) = votes()
+        .filter(|signed| signed.vote.validator == *me && signed.vote.kind == VoteKind::Precommit)
         .filter_map(|signed| Some((signed.vote.round, signed.vote.block?)))
         .max_by_key(|(round, _)| *round)?;
-    let (epoch, height) = (current.committee.epoch(), current.start.height);
-    let arrived = entries().find_map(|entry| match entry {
-        LogEntry::Polka(polka) if (polka.round, polka.block) == (round, block) => {
+
+    // The proof-of-lock arrived either as one certificate or as individual prevotes. Both forms are
+    // sorted by key, so that the lock is the same before and after a restart.
+    let logged_certificate = entries().find_map(|entry| match entry {
+        LogEntry::Polka(polka) if polka.round == round && polka.block == block => {
             let mut polka = polka.clone();
             polka.signatures.sort_unstable_by_key(|(key, _)| *key);
             Some(polka)
         }
         _ => None,
     });
-    let collected = || proof_of(votes(), epoch, height, round, block);
-    let proof = arrived
-        .or_else(collected)
+    let proof = logged_certificate
+        .or_else(|| collect_prevotes(votes(), epoch, height, round, block))
         .filter(|proof| proof.signatures.len() >= current.committee.quorum());
+
     let bytes = entries().find_map(|entry| match entry {
         LogEntry::Block { block: hash, bytes } if *hash == block => Some(bytes.clone()),
         _ => None,
     });
+
     Some(Lock {
         epoch,
         height,
@@ -235,7 +304,9 @@ pub(super) fn lock_in(records: &[LogRecord], me: &PublicKey, current: &Current) 
     })
 }
 
-fn proof_of<'a>(
+/// Collects the prevotes for `block` in `round` into a certificate, which may fall short of a
+/// quorum. Returns `None` if there are no such prevotes.
+fn collect_prevotes<'a>(
     votes: impl Iterator<Item = &'a SignedVote>,
     epoch: Epoch,
     height: Height,
@@ -244,10 +315,14 @@ fn proof_of<'a>(
 ) -> Option<PolkaCertificate> {
     let prevotes: BTreeMap<PublicKey, Signature> = votes
         .filter(|signed| signed.vote.kind == VoteKind::Prevote)
-        .filter(|signed| (signed.vote.round, signed.vote.block) == (round, Some(block)))
+        .filter(|signed| signed.vote.round == round && signed.vote.block == Some(block))
         .map(|signed| (signed.vote.validator, signed.signature))
         .collect();
-    (!prevotes.is_empty()).then(|| PolkaCertificate {
+    if prevotes.is_empty() {
+        return None;
+    }
+
+    Some(PolkaCertificate {
         epoch,
         height,
         round,

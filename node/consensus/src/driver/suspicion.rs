@@ -1,10 +1,14 @@
-//! Failure detection by connections: a leader whose connection has closed gets a short grace period instead of the whole
-//! propose timeout.
+//! Fast failover from a leader whose connection has closed.
 //!
-//! Tendermint is safe whenever a timeout fires (arXiv:1807.04938, section 4), so a false suspicion costs one round at
-//! most. Liveness holds because only round 0 is shortened, and because a vote or proposal of the suspect clears the
-//! suspicion, by whichever path it arrives. The grace period is a timer of its own: a leader that closes and opens its
-//! connections cannot extend the propose timeout.
+//! A validator is *suspected* from the moment its last connection closes. This node waits for the
+//! proposal of a suspected leader only for a short *grace period*, instead of the propose timeout.
+//!
+//! Tendermint is safe whenever a timeout fires (arXiv:1807.04938, section 4), so a false suspicion
+//! costs at most one round. Liveness holds because only round 0 is shortened, and because any vote
+//! or proposal of the validator clears the suspicion, even if another peer relayed it.
+//!
+//! The grace period has a timer of its own, so a leader cannot extend the propose timeout by
+//! closing and reopening its connections.
 
 use axolotl_common::{PublicKey, Round};
 
@@ -12,44 +16,47 @@ use super::Driver;
 use crate::{context::core::CoreInput, effect::FatalError, input::TimerKind, liveness::timeout};
 
 /// The only round that a suspicion shortens.
-const FIRST: Round = Round(0);
+const FIRST_ROUND: Round = Round(0);
 
 impl Driver {
-    /// Suspects a validator whose last connection has closed.
+    /// Suspects a peer whose last connection has closed, if it is a validator.
     pub(super) fn suspect(&mut self, peer: PublicKey) {
-        let is_member = self.validators().is_some_and(|set| set.contains(&peer));
-        if is_member && self.suspects.insert(peer) {
+        let is_validator = self.validators().is_some_and(|set| set.contains(&peer));
+        if is_validator && self.suspects.insert(peer) {
             self.start_grace_period();
         }
     }
 
-    /// Starts the grace period if this node waits for the proposal of a suspect, which another peer may still relay.
+    /// Starts the grace period, if this node waits for the proposal of a suspected leader. The
+    /// round is not given up at once, because another peer may still relay the proposal.
     pub(super) fn start_grace_period(&mut self) {
-        if let Some(leader) = self.awaited_suspect() {
-            let grace = timeout(&self.config.timing, TimerKind::Suspect, FIRST);
-            let after = grace + self.latencies.round_trip(&leader);
-            self.set_timer(TimerKind::Suspect, FIRST, after);
+        if let Some(leader) = self.awaited_suspected_leader() {
+            let grace_period = timeout(&self.config.timing, TimerKind::Suspect, FIRST_ROUND);
+            let after = grace_period + self.latencies.round_trip(&leader);
+            self.set_timer(TimerKind::Suspect, FIRST_ROUND, after);
         }
     }
 
-    /// Fires the propose timeout early, unless the leader was heard meanwhile.
+    /// Fires the propose timeout early, unless a message of the leader has arrived in the meantime.
     pub(super) fn end_grace_period(&mut self) -> Result<(), FatalError> {
-        if self.awaited_suspect().is_none() {
+        if self.awaited_suspected_leader().is_none() {
             return Ok(());
         }
-        self.cancel_timer(TimerKind::Propose, FIRST);
+
+        self.cancel_timer(TimerKind::Propose, FIRST_ROUND);
         self.feed(CoreInput::Timer {
             kind: TimerKind::Propose,
-            round: FIRST,
+            round: FIRST_ROUND,
         })
     }
 
-    /// Returns the leader, if it is a suspect and this node waits for its proposal.
-    fn awaited_suspect(&self) -> Option<PublicKey> {
+    /// Returns the leader, if it is suspected and this node still waits for its proposal.
+    fn awaited_suspected_leader(&self) -> Option<PublicKey> {
         let current = self.current.as_ref()?;
-        let leader = current.committee.proposer(FIRST);
-        let propose = self.timer_id(TimerKind::Propose, FIRST);
-        let waits = self.timers.contains(&propose) && !current.signed.contains_key(&FIRST);
-        (waits && self.suspects.contains(leader)).then_some(*leader)
+        let leader = current.committee.proposer(FIRST_ROUND);
+
+        let awaits_proposal = self.is_timer_set(TimerKind::Propose, FIRST_ROUND)
+            && !current.signed.contains_key(&FIRST_ROUND);
+        (awaits_proposal && self.suspects.contains(leader)).then_some(*leader)
     }
 }

@@ -167,7 +167,7 @@ impl Loopback {
 }
 
 #[test]
-fn nodes_decide_block_after_block() {
+fn validator_sets_of_any_size_decide_the_same_blocks_under_one_leader() {
     for n in [1, 2, 3, 4, 7] {
         let mut net = Loopback::new(n, 20);
         net.run();
@@ -192,7 +192,7 @@ fn nodes_decide_block_after_block() {
 /// The node fetched ten blocks while the others made the next ones: the messages that it received meanwhile must
 /// advance it, or it would fetch again and again while blocks are made quickly.
 #[test]
-fn a_node_that_fetched_blocks_goes_on_with_what_it_heard_meanwhile() {
+fn after_a_sync_a_node_catches_up_from_its_buffered_messages() {
     let mut net = Loopback::new(4, 20);
     let mut heard = Vec::new();
     while let Some((node, input)) = net.queue.pop_front() {
@@ -265,7 +265,7 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
 }
 
 #[test]
-fn messages_are_judged_by_epoch_height_and_signature() {
+fn admission_depends_on_epoch_height_signature_and_block() {
     let forged = |mut message: Message| {
         if let Payload::Vote(vote) = &mut message.payload {
             vote.vote.round = Round(7);
@@ -328,7 +328,7 @@ fn messages_are_judged_by_epoch_height_and_signature() {
 }
 
 #[test]
-fn blocks_keep_their_distance() {
+fn the_leader_waits_for_the_min_block_interval_or_the_empty_block_interval() {
     let (mut driver, set) = at_height_five();
     driver.config.timing.min_block_interval_ms = 100;
     driver.step(Now::ZERO, Input::Begin(start(6, &set, None)));
@@ -359,7 +359,7 @@ fn blocks_keep_their_distance() {
 }
 
 #[test]
-fn a_height_brings_its_own_limits() {
+fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
     let (mut driver, set) = at_height_five();
     let large = |height| {
         let (mut message, ..) = proposal(0, 2, 2, 5);
@@ -424,7 +424,7 @@ fn only_the_proposer_shortens_a_batch_timeout() {
 }
 
 #[test]
-fn a_backlog_lengthens_the_pause_only_where_the_fee_is_fixed() {
+fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
     let ms = Duration::from_millis;
     for (fixed_fee_gas_limit, expected) in [(None, 40), (Some(20_000_000), 140)] {
         let (mut driver, set) = at_height_five();
@@ -450,7 +450,7 @@ fn a_backlog_lengthens_the_pause_only_where_the_fee_is_fixed() {
 }
 
 #[test]
-fn a_leader_with_credit_skips_the_pause_at_light_load() {
+fn at_light_load_the_leader_skips_the_pause_between_blocks_while_it_has_credit() {
     for (case, min_interval_ms, leader, transactions, height, skips) in [
         ("a script", 0, 1, 1, 6, true),
         ("a fixed interval", 100, 1, 1, 6, false),
@@ -480,7 +480,7 @@ fn a_leader_with_credit_skips_the_pause_at_light_load() {
 }
 
 #[test]
-fn a_busy_proposer_lets_transactions_gather() {
+fn under_load_the_proposer_delays_its_build_to_batch_transactions() {
     let ms = Duration::from_millis;
     let (mut driver, set) = at_height_five();
     let leader = Some(key(1).public());
@@ -520,7 +520,7 @@ fn a_busy_proposer_lets_transactions_gather() {
 }
 
 #[test]
-fn a_leader_that_stops_names_another_one_at_once() {
+fn a_leader_that_shuts_down_names_a_successor_without_waiting_for_work() {
     let mut net = Loopback::new(4, 20);
     net.run();
     let leader = &mut net.drivers[0];
@@ -537,7 +537,7 @@ fn a_leader_that_stops_names_another_one_at_once() {
 }
 
 #[test]
-fn an_idle_chain_waits_for_a_reason() {
+fn an_idle_height_starts_no_round_until_work_arrives() {
     let (mut driver, set) = at_height_five();
     let timers = |effects: &[Effect]| -> Vec<TimerKind> {
         let kinds = effects.iter().filter_map(|effect| match effect {
@@ -582,7 +582,7 @@ fn an_idle_chain_waits_for_a_reason() {
 }
 
 #[test]
-fn later_heights_and_newer_epochs_start_a_sync() {
+fn messages_of_later_heights_or_newer_epochs_trigger_a_sync() {
     let behind = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
             Effect::Behind { height_seen } => Some(height_seen.0),
@@ -614,7 +614,7 @@ fn later_heights_and_newer_epochs_start_a_sync() {
 }
 
 #[test]
-fn only_a_validator_that_is_stuck_gets_the_certificate() {
+fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
     let ms = Duration::from_millis;
     let (mut driver, set) = at_height_five();
     let last_certificate = Some(CommitCertificate {
@@ -646,7 +646,7 @@ fn only_a_validator_that_is_stuck_gets_the_certificate() {
 }
 
 #[test]
-fn a_replay_sends_the_same_votes_in_other_copies() {
+fn a_replay_resends_the_same_votes_with_new_copy_numbers() {
     let (mut driver, set) = at_height_five();
     let (message, hash, _) = proposal(0, 2, 2, 5);
     let mut effects = driver.step(Now::ZERO, Input::Message(message));
@@ -704,7 +704,7 @@ fn a_replay_sends_the_same_votes_in_other_copies() {
 }
 
 #[test]
-fn a_vote_above_the_log_makes_unfit() {
+fn an_own_vote_that_the_log_lacks_makes_the_node_unfit() {
     let set = Arc::new(set(3, &[1, 2, 3, 4]));
     let Payload::Vote(own) = vote(3, 5, 4, 1).payload else {
         unreachable!("a vote");
@@ -727,7 +727,7 @@ fn a_vote_above_the_log_makes_unfit() {
 }
 
 #[test]
-fn a_log_that_contradicts_itself_is_fatal() {
+fn two_conflicting_own_votes_in_the_log_are_fatal() {
     let set = Arc::new(set(3, &[1]));
     let record = |block: Option<Hash>| {
         let mut signer = Signer::new(chain(), key(1));

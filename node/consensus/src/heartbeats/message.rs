@@ -7,25 +7,27 @@ use axolotl_common::{
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// First byte of a heartbeat; borsh follows. Earlier releases ignore it as a message of a newer version.
-const TAG: u8 = 14;
-/// Longest heartbeat: the key of every validator, and 126 bytes of other fields.
-const MAX_BYTES: usize = 32 * MAX_MEMBERS + 126;
+/// First byte of an encoded heartbeat, before the borsh encoding. Releases without heartbeats read
+/// this byte as the version of a newer message format, and ignore the message.
+const WIRE_TAG: u8 = 14;
+/// Size of the longest heartbeat: the key of every validator, and 126 bytes of other fields.
+const MAX_ENCODED_BYTES: usize = 32 * MAX_MEMBERS + 126;
 
-/// What a validator reports to the others while a height lasts.
+/// What a validator reports to the other validators while a height is undecided.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct PeerHeartbeat {
-    /// Epoch of the height.
+    /// The epoch in which the author is deciding the height.
     pub epoch: Epoch,
-    /// The height that the validator is deciding.
+    /// The height that the author is deciding.
     pub height: Height,
     /// The author.
     pub validator: PublicKey,
-    /// Rises with each heartbeat, also across restarts.
+    /// Increases with each heartbeat of the author, also across restarts, to expose replays.
     pub sequence: u64,
-    /// Whether the validator may vote; a sealed one may not.
+    /// Whether the author may vote. A sealed validator, for example, may not.
     pub votes: bool,
-    /// Whether the validator knows a reason not to skip empty blocks.
+    /// Whether the author asks for frequent empty blocks, because something waits for votes or for
+    /// further heights.
     pub wants_blocks: bool,
     /// The validators that the author has seen exit.
     pub exited: Vec<PublicKey>,
@@ -57,20 +59,24 @@ pub struct SignedHeartbeat {
 impl SignedHeartbeat {
     /// Returns the wire format.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![TAG];
+        let mut bytes = vec![WIRE_TAG];
         self.serialize(&mut bytes)
             .expect("writing to a Vec does not fail");
         bytes
     }
 
-    /// Reads the wire format; `None` for any other message. The signature is not checked.
+    /// Reads the wire format, or returns `None` for any other message. Checks no signature.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let body = bytes.strip_prefix(&[TAG])?;
-        borsh::from_slice(Some(body).filter(|body| body.len() <= MAX_BYTES)?).ok()
+        let body = bytes.strip_prefix(&[WIRE_TAG])?;
+        if body.len() > MAX_ENCODED_BYTES {
+            return None;
+        }
+        borsh::from_slice(body).ok()
     }
 
+    /// Returns whether the signature is that of the heartbeat's author, for this chain.
     pub(super) fn verify(&self, chain: &ChainRef) -> bool {
-        let signed = self.heartbeat.sign_bytes(chain);
-        self.heartbeat.validator.verify(&signed, &self.signature)
+        let message = self.heartbeat.sign_bytes(chain);
+        self.heartbeat.validator.verify(&message, &self.signature)
     }
 }

@@ -104,7 +104,7 @@ fn only_new_authentic_heartbeats_of_this_height_count() {
 }
 
 #[test]
-fn a_flood_of_heartbeats_is_not_relayed() {
+fn a_flood_of_heartbeats_is_relayed_only_four_times_a_second() {
     let (mut heartbeats, driver) = idle_validator();
     let relayed = (0..1_000).filter(|ms| {
         let now = Duration::from_millis(*ms);

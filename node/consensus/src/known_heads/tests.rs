@@ -2,7 +2,7 @@ use super::*;
 use crate::test_support::{key, set};
 
 #[test]
-fn blocks_stay_for_validators_that_may_come_back() {
+fn blocks_that_a_disconnected_validator_needs_are_kept_for_a_day() {
     let start = Duration::from_secs(7);
     let mut heads = KnownHeads::new(start);
     let (own, four) = (key(1).public(), set(0, &[1, 2, 3, 4]));
@@ -25,7 +25,7 @@ fn blocks_stay_for_validators_that_may_come_back() {
 }
 
 #[test]
-fn a_replaced_validator_can_be_forgotten() {
+fn a_replaced_validator_no_longer_prevents_pruning_once_forgotten() {
     let mut heads = KnownHeads::new(Duration::ZERO);
     let (own, before, after) = (key(1).public(), set(0, &[1, 2, 3, 4]), set(1, &[1, 2, 3]));
     let reports = [2, 3]

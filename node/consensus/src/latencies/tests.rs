@@ -60,7 +60,7 @@ fn measured(me: u8, leaders: &[u8]) -> Latencies {
 }
 
 #[test]
-fn a_far_leader_names_the_one_that_reaches_a_quorum_first() {
+fn a_distant_leader_names_the_validator_with_the_lowest_quorum_latency_as_successor() {
     let set = set(0, &[1, 2, 3, 4]);
     let everybody = |_: &PublicKey| true;
     for me in 1..=4 {
@@ -88,7 +88,7 @@ fn a_far_leader_names_the_one_that_reaches_a_quorum_first() {
 }
 
 #[test]
-fn nobody_is_named_that_is_absent_unknown_or_hardly_better() {
+fn an_absent_or_unmeasured_validator_is_not_named_as_successor() {
     let set = set(0, &[1, 2, 3, 4]);
     let absent = key(2).public();
     let latencies = measured(4, &[1, 2, 3, 4]);
@@ -104,7 +104,7 @@ fn nobody_is_named_that_is_absent_unknown_or_hardly_better() {
 }
 
 #[test]
-fn one_liar_of_four_cannot_raise_the_way_to_the_quorum() {
+fn one_byzantine_validator_of_four_cannot_raise_the_quorum_round_trip() {
     let set = set(0, &[1, 2, 3, 4]);
     let mut latencies = Latencies::new(key(1).public());
     assert_eq!(latencies.quorum_round_trip(&set), Duration::ZERO);
@@ -121,7 +121,7 @@ fn one_liar_of_four_cannot_raise_the_way_to_the_quorum() {
 }
 
 #[test]
-fn what_belongs_to_those_who_left_is_forgotten() {
+fn measurements_of_validators_that_left_the_set_are_dropped() {
     let mut latencies = measured(1, &[1, 2, 3, 4]);
     let (round_trip, vote) = latencies.of(&key(2).public());
     assert_eq!(round_trip, Some(ms(80)));

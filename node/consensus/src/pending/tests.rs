@@ -66,7 +66,7 @@ fn signed(record: EpochRecord) -> SignedRecord {
 }
 
 #[test]
-fn only_what_a_block_may_carry_is_kept() {
+fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let good = record(&in_force, 3, Some(20));
     let elsewhere = EpochRecord {
@@ -109,7 +109,7 @@ fn only_what_a_block_may_carry_is_kept() {
 }
 
 #[test]
-fn a_flood_of_records_displaces_no_useful_one() {
+fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let numbered = |number| signed(record(&in_force, number, None));
     let mut pending = PendingRecords::default();
@@ -140,7 +140,7 @@ fn a_flood_of_records_displaces_no_useful_one() {
 }
 
 #[test]
-fn approvals_are_collected_from_those_whom_the_record_concerns() {
+fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let plain = signed(record(&in_force, 3, None));
     let hash = plain.record.hash(&chain());
@@ -178,7 +178,7 @@ fn approvals_are_collected_from_those_whom_the_record_concerns() {
 }
 
 #[test]
-fn a_change_of_forks_waits_only_while_a_block_may_carry_it() {
+fn a_fork_cancellation_is_pending_only_while_the_fork_is_scheduled_and_not_yet_active() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let cancel = signed(EpochRecord {
         kind: RecordKind::Fork(ForkChange::Cancel),
@@ -247,7 +247,7 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
 }
 
 #[test]
-fn records_of_a_replaced_authority_make_room_whatever_their_numbers() {
+fn records_of_a_replaced_authority_are_evicted_first_despite_higher_numbers() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let mut appointment = Appointment {
         generation: 1,
@@ -273,7 +273,7 @@ fn records_of_a_replaced_authority_make_room_whatever_their_numbers() {
 }
 
 #[test]
-fn only_the_last_parameter_record_that_a_block_may_carry_waits() {
+fn only_the_latest_valid_parameter_proposal_stays_pending() {
     use axolotl_common::params::{ParamsChange, ParamsRequest, ParamsUpdate};
     let in_force = set(0, &[1, 2, 3, 4]);
     let params = |number, change| {

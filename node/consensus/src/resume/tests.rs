@@ -95,7 +95,7 @@ fn precommit(validator: u8) -> LogRecord {
 }
 
 #[test]
-fn only_a_later_position_holds_consensus_back() {
+fn startup_waits_for_sync_only_if_the_log_reaches_a_later_epoch_or_height() {
     assert_eq!(decide(&[]), Resume::Consensus);
     for (last, expected) in [
         (block(1, 4), Resume::Consensus),
@@ -111,7 +111,7 @@ fn only_a_later_position_holds_consensus_back() {
 }
 
 #[test]
-fn a_block_is_regained_only_with_its_bytes_and_a_quorum_of_precommits() {
+fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quorum() {
     let with = |last: [LogRecord; 2]| {
         decide(&[&[precommit(1), precommit(2), block(1, 6)][..], &last].concat())
     };
@@ -139,7 +139,7 @@ fn a_block_is_regained_only_with_its_bytes_and_a_quorum_of_precommits() {
 }
 
 #[test]
-fn a_checkpoint_above_both_logs_holds_consensus_back() {
+fn startup_waits_for_sync_if_a_checkpoint_is_above_the_block_and_consensus_logs() {
     let disk = DiskEvidence {
         reached: Height(5),
         ..disk(&[])
@@ -149,7 +149,7 @@ fn a_checkpoint_above_both_logs_holds_consensus_back() {
 }
 
 #[test]
-fn a_hole_is_harmless_before_a_record_of_a_decided_height() {
+fn unreadable_log_records_are_harmless_only_before_a_record_of_a_decided_height() {
     let records = [
         block(1, 3),
         block(1, 4),
@@ -170,7 +170,7 @@ fn a_hole_is_harmless_before_a_record_of_a_decided_height() {
 }
 
 #[test]
-fn the_certificate_of_the_head_exposes_a_short_log() {
+fn a_log_that_lacks_the_own_precommit_in_the_head_certificate_counts_as_truncated() {
     let above = |signers| HeightStart {
         height: Height(6),
         last_certificate: Some(certificate(signers)),
@@ -186,7 +186,7 @@ fn the_certificate_of_the_head_exposes_a_short_log() {
 }
 
 #[test]
-fn a_certificate_is_evidence_against_its_signers_only() {
+fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log_lacks() {
     let signed = certificate([1, 2, 3]);
     assert_eq!(
         loss(&next(), &disk(&[]), Some(&signed)),
@@ -203,7 +203,7 @@ fn a_certificate_is_evidence_against_its_signers_only() {
 }
 
 #[test]
-fn a_stored_loss_counts_unless_the_node_has_voted_since() {
+fn a_stored_loss_of_votes_applies_unless_the_node_has_voted_since() {
     for (height, expected) in [(5, Some(LossSign::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
         disk.amnesia.votes = Some(LostVotes {

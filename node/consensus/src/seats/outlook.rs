@@ -1,4 +1,7 @@
-//! What a validator last saw of its chain and its peers, for judging a change between two notices.
+//! What a validator last saw of its chain and its peers.
+//!
+//! Only the agent's inputs carry that view, but a change of the validators is also judged between
+//! them, whenever a block is built or checked. So the validator keeps the parts that it needs.
 
 use std::collections::BTreeSet;
 
@@ -6,49 +9,55 @@ use axolotl_common::{PublicKey, ValidatorSet};
 
 use crate::{agent::Situation, driver::Driver, input::Now};
 
-/// A newcomer at most this far behind has caught up: its status may be two seconds old, at a hundred blocks a second.
-const CAUGHT_UP_BLOCKS: u64 = 200;
+/// How far a peer may be behind this node and still count as caught up. The peer's status may be
+/// two seconds old, and the chain may produce a hundred blocks a second.
+const MAX_CAUGHT_UP_LAG_BLOCKS: u64 = 200;
 
-/// The part of a [`Situation`] on which the vote for a change depends.
+/// The parts of a [`Situation`] that decide whether this node votes for a change of the validators.
 #[derive(Debug, Default)]
 pub(crate) struct Outlook {
-    /// Generation of the authority that this node obeys.
+    /// The generation of the authority that this node obeys.
     pub(crate) generation: u64,
     /// See [`Situation::fixed_administrators`].
     pub(crate) fixed_administrators: bool,
     /// Whether the chain has adopted the short form of signatures.
     pub(crate) short_signatures: bool,
-    /// Connected peers that could vote.
+    /// The connected peers that are in this node's epoch, and not far behind its head.
     caught_up: BTreeSet<PublicKey>,
-    /// Peers that closed their connection, or must not vote.
+    /// The peers that have closed their connection, or are unfit.
     down: BTreeSet<PublicKey>,
 }
 
 impl From<&Situation> for Outlook {
-    fn from(situation: &Situation) -> Self {
-        let (epoch, head) = (situation.validators.epoch(), situation.head.height.0);
-        let peers = situation.peers.iter();
-        let unfit = peers.clone().filter(|peer| peer.unfit).map(|peer| peer.key);
-        let caught_up = peers.filter(|peer| {
-            peer.epoch == epoch && head.saturating_sub(peer.height.0) <= CAUGHT_UP_BLOCKS
-        });
+    fn from(node_view: &Situation) -> Self {
+        let own_epoch = node_view.validators.epoch();
+        let own_height = node_view.head.height;
+
+        let mut caught_up_peers = BTreeSet::new();
+        let mut down_peers: BTreeSet<_> = node_view.closed.iter().map(|(key, _)| *key).collect();
+        for peer in &node_view.peers {
+            let lag_blocks = own_height.0.saturating_sub(peer.height.0);
+            if peer.epoch == own_epoch && lag_blocks <= MAX_CAUGHT_UP_LAG_BLOCKS {
+                caught_up_peers.insert(peer.key);
+            }
+            if peer.unfit {
+                down_peers.insert(peer.key);
+            }
+        }
+
         Self {
-            generation: situation.obeyed_generation(),
-            fixed_administrators: situation.fixed_administrators,
-            short_signatures: situation.params.newest().short_signatures,
-            caught_up: caught_up.map(|peer| peer.key).collect(),
-            down: situation
-                .closed
-                .iter()
-                .map(|(key, _)| *key)
-                .chain(unfit)
-                .collect(),
+            generation: node_view.obeyed_generation(),
+            fixed_administrators: node_view.fixed_administrators,
+            short_signatures: node_view.params.newest().short_signatures,
+            caught_up: caught_up_peers,
+            down: down_peers,
         }
     }
 }
 
 impl Outlook {
-    /// Returns whether a node would vote in the epoch after that of `validators`.
+    /// Returns whether the node with this key can be expected to vote if it has a seat in the epoch
+    /// that follows `validators`.
     pub(crate) fn is_live(
         &self,
         driver: &Driver,
@@ -57,8 +66,12 @@ impl Outlook {
         key: &PublicKey,
     ) -> bool {
         if self.down.contains(key) || validators.is_vacant(key) {
-            false
-        } else if validators.contains(key) {
+            return false;
+        }
+
+        // A current validator shows by its votes that it is live. A newcomer cannot vote yet, so
+        // its reported status has to suffice.
+        if validators.contains(key) {
             driver.is_voting(now, key)
         } else {
             self.caught_up.contains(key)

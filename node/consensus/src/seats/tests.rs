@@ -81,7 +81,7 @@ fn judge(
 }
 
 #[test]
-fn no_signature_of_the_authority_takes_a_seat_from_a_validator_that_votes() {
+fn a_validator_change_waits_for_the_delay_unless_silence_or_approvals_justify_it() {
     let early = Some("change_delay");
     let stranger = Some("seat_not_accepted");
     let many: Vec<u8> = (1..=104).filter(|seed| !(90..=99).contains(seed)).collect();
@@ -134,7 +134,7 @@ fn no_signature_of_the_authority_takes_a_seat_from_a_validator_that_votes() {
 }
 
 #[test]
-fn a_fork_is_activated_by_those_who_know_it_and_after_its_time() {
+fn a_fork_activation_gets_a_vote_only_if_supported_and_after_the_change_delay() {
     let activate = |fork| {
         ForkChange::Activate(ForkActivation {
             fork,
@@ -156,7 +156,7 @@ fn a_fork_is_activated_by_those_who_know_it_and_after_its_time() {
 }
 
 #[test]
-fn another_volume_is_another_node() {
+fn a_validator_key_on_a_new_volume_must_accept_its_seat_like_a_new_node() {
     let mut next = members(&[1, 2, 3, 4]);
     next[3].volume_id = VolumeId([44; 16]);
     assert_eq!(
@@ -168,7 +168,7 @@ fn another_volume_is_another_node() {
 }
 
 #[test]
-fn a_replaced_authority_changes_nothing_any_more() {
+fn a_record_of_a_replaced_authority_gets_no_vote() {
     let appoint = |generation| {
         let mut appointment = Appointment {
             generation,
@@ -196,7 +196,7 @@ fn a_replaced_authority_changes_nothing_any_more() {
 }
 
 #[test]
-fn a_padded_record_gets_no_prevote() {
+fn a_record_padded_with_excess_approvals_gets_no_prevote() {
     let approved_by = |seeds: &[u8]| change(members(&[1, 2, 3, 5]), seeds);
     assert_eq!(judge(&approved_by(&[5]), &[4], DELAY, 0), None);
     assert_eq!(
@@ -206,7 +206,7 @@ fn a_padded_record_gets_no_prevote() {
 }
 
 #[test]
-fn waiting_never_justifies_a_change_of_money_or_permissions() {
+fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay() {
     use axolotl_common::params::{AccountAddress, ParamsRequest, ParamsUpdate, Wei};
     let signed = |change| {
         let record = EpochRecord {
@@ -272,7 +272,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
 }
 
 #[test]
-fn waiting_never_justifies_the_first_owners() {
+fn naming_the_first_owners_needs_their_approval_and_the_offline_keys_even_after_the_delay() {
     let founder = Founder {
         name: "thief".parse().unwrap(),
         key: key(80).public(),

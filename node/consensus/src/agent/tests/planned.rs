@@ -19,7 +19,7 @@ fn renumber(bench: &mut Bench) {
 }
 
 #[test]
-fn a_member_approves_a_record_that_moves_no_seat_only_if_it_is_sealed() {
+fn only_a_sealed_validator_approves_a_record_that_keeps_the_validator_set() {
     for is_sealed in [false, true] {
         let mut bench = Bench::new();
         if is_sealed {
@@ -32,7 +32,7 @@ fn a_member_approves_a_record_that_moves_no_seat_only_if_it_is_sealed() {
 }
 
 #[test]
-fn a_record_that_others_refuse_is_proposed_in_round_0_only_and_ever_less_often() {
+fn a_refused_record_is_proposed_only_in_round_0_and_with_exponential_backoff() {
     let mut bench = Bench::new();
     renumber(&mut bench);
     let mut proposed = Vec::new();

@@ -35,7 +35,7 @@ fn with_other_bytes(mut message: Message) -> Message {
 }
 
 #[test]
-fn certificates_and_blocks_that_are_of_no_use_are_not_checked() {
+fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
     let certificate = |height| {
         let payload = Payload::Decided(CommitCertificate {
             epoch: Epoch(3),
@@ -68,7 +68,7 @@ fn certificates_and_blocks_that_are_of_no_use_are_not_checked() {
 }
 
 #[test]
-fn few_blocks_of_a_proposer_are_hashed_ahead_of_their_round() {
+fn at_most_three_early_blocks_of_a_proposer_are_hashed_per_round() {
     let (mut driver, _) = at_height_five();
     let mut accepts = |message: Message| driver.judge(&message) == Admission::Accept;
     for filling in 0..6 {
@@ -87,7 +87,7 @@ fn few_blocks_of_a_proposer_are_hashed_ahead_of_their_round() {
 }
 
 #[test]
-fn a_peer_is_not_blamed_for_what_it_had_to_relay_one_height_earlier() {
+fn a_proposal_from_the_wrong_proposer_does_not_penalise_the_relaying_peer() {
     let (mut driver, set) = at_height_five();
     let usurped = largest(6, 0, 3, 0);
     assert_eq!(driver.judge(&usurped), Admission::Accept);
@@ -100,7 +100,7 @@ fn a_peer_is_not_blamed_for_what_it_had_to_relay_one_height_earlier() {
 }
 
 #[test]
-fn replays_do_not_use_up_the_share_of_a_proposer() {
+fn replayed_proposals_do_not_use_up_the_hashing_allowance_of_their_proposer() {
     let (mut driver, _) = at_height_five();
     for _ in 0..9 {
         for replayed in [largest(5, 0, 2, 0), largest(5, 1, 3, 0)] {

@@ -28,7 +28,7 @@ fn allows_heavy(effects: &[Effect]) -> Option<bool> {
 }
 
 #[test]
-fn only_the_leader_extends_the_round_and_only_once() {
+fn a_heavy_block_extends_the_propose_timeout_once_and_only_for_the_leader() {
     let (mut driver, set) = at_height_five();
     driver.step(ms(0), Input::Begin(start(6, &set, Some(key(2).public()))));
     for (input, timeout) in [
@@ -77,7 +77,7 @@ fn heavy_rounds_get_a_bounded_share_of_time_and_heights() {
 }
 
 #[test]
-fn empty_blocks_of_a_pause_are_delayed_and_ordinary_work_is_not() {
+fn between_heavy_rounds_an_empty_block_is_delayed_until_ordinary_work_arrives() {
     let (mut driver, _) = after_heavy_round(ms(1_000));
     driver.step(ms(1_000), Input::OnlyHeavy(true));
     let effects = driver.step(ms(1_000), Input::Work(true));

@@ -124,7 +124,7 @@ fn twin() -> Message {
 }
 
 #[test]
-fn nothing_is_relayed_while_all_agree() {
+fn no_message_is_relayed_while_all_validators_agree() {
     let mut gossip = Gossip::new(20);
     gossip.run(|_, message| Some(message));
     assert!(gossip.net.committed.iter().all(|blocks| blocks.len() == 20));
@@ -132,7 +132,7 @@ fn nothing_is_relayed_while_all_agree() {
 }
 
 #[test]
-fn votes_that_overtake_their_proposal_are_not_relayed() {
+fn votes_that_arrive_before_their_proposal_are_not_relayed() {
     let mut gossip = Gossip::new(1);
     gossip.run_with_delay(|node, message| node == VICTIM && is_proposal(message));
     assert_eq!(gossip.net.committed[VICTIM].len(), 1);
@@ -140,7 +140,7 @@ fn votes_that_overtake_their_proposal_are_not_relayed() {
 }
 
 #[test]
-fn two_proposals_are_exposed_also_when_the_quorum_has_moved_on() {
+fn a_double_proposal_is_detected_even_after_the_quorum_has_moved_on() {
     let mut gossip = Gossip::new(2);
     let mut slow = Vec::new();
     gossip.run(|node, message| match node {
@@ -163,7 +163,7 @@ fn two_proposals_are_exposed_also_when_the_quorum_has_moved_on() {
 }
 
 #[test]
-fn a_vote_for_another_block_is_exposed_also_when_it_comes_first() {
+fn a_double_vote_is_detected_even_if_it_arrives_before_the_proposal() {
     let mut gossip = Gossip::new(1);
     let liar = key(2).public();
     let (proposed, _) = block(Height(1), key(1).public(), 0);
@@ -190,7 +190,7 @@ fn a_vote_for_another_block_is_exposed_also_when_it_comes_first() {
 }
 
 #[test]
-fn a_validator_that_votes_nil_gets_the_proposal() {
+fn a_nil_prevote_makes_peers_relay_the_proposal_to_the_voter() {
     let mut gossip = Gossip::new(1);
     let starve = |node, message| (node != VICTIM || !is_proposal(&message)).then_some(message);
     gossip.run(starve);
@@ -211,7 +211,7 @@ fn proposals_are_relayed_while_a_validator_does_not_vote() {
 }
 
 #[test]
-fn a_repetition_is_not_deferred() {
+fn the_relay_of_a_repeated_message_is_not_deferred() {
     let (mut driver, set) = at_height_five();
     let mut deferred = DeferredRelays::default();
     let message = proposal(0, 2, 2, 5).0;

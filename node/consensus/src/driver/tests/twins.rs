@@ -15,7 +15,7 @@ fn show(driver: &mut Driver, vote: SignedVote) -> Vec<Effect> {
 }
 
 #[test]
-fn a_status_reveals_a_vote_of_another_process() {
+fn a_reported_vote_of_another_process_with_the_same_key_makes_the_node_unfit() {
     let forged = SignedVote {
         signature: axolotl_common::Signature([0; 64]),
         ..nil_prevote(3, 5, 0, 1)
@@ -40,7 +40,7 @@ fn a_status_reveals_a_vote_of_another_process() {
 }
 
 #[test]
-fn a_status_with_a_vote_of_this_process_changes_nothing() {
+fn a_reported_vote_that_this_process_signed_leaves_the_node_fit() {
     let mut net = Loopback::new(4, 3);
     let mut held = Vec::new();
     while let Some((node, input)) = net.queue.pop_front() {
