@@ -1,15 +1,19 @@
 //! Who may change the validators of a chain.
 //!
-//! The *authority* signs every record and every directive. A registry holds its key on a machine that is online, so
-//! it may be stolen. The *offline keys* are held by people, and any threshold of them acts together: they approve a
-//! change that the authority's signature alone does not justify, accept a loss of data, and appoint another authority.
+//! The *authority* signs every record and every directive. A registry holds the authority key on a
+//! machine that is online, so the key may be stolen.
 //!
-//! Appointments are numbered by *generation*; the key in the genesis is of generation 0. A record of an appointed
-//! authority carries its appointment. A node obeys only the highest generation that it has met, in a directive or in a record of
-//! its chain.
+//! The *offline keys* are held by people, a threshold of whom decide together. They approve changes
+//! for which the authority's signature is not enough, accept data loss, and *appoint* another
+//! authority.
 //!
-//! Owners with a [`Charter`](crate::owners::Charter) appoint too, together with any offline keys. Their appointment holds until the
-//! owner set changes, and for good once a record anchors it.
+//! Appointments are numbered by *generation*, and the key in the genesis has generation 0. A record
+//! that an appointed authority signs carries the appointment. A node obeys only the highest
+//! generation that it has seen, in a directive or in a record of its chain.
+//!
+//! Owners with a [`Charter`](crate::owners::Charter) appoint an authority too, together with any
+//! offline keys. Their appointment holds until the set of owners changes. It outlasts them once it
+//! is *anchored*, that is, named in the charter of a record.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +30,10 @@ use crate::{
     recovery::{Sets, adopting_set, witnesses},
 };
 
-/// Most offline keys of a chain: more people do not meet to sign one decision.
+/// Limit on the offline keys of a chain. More people than this cannot practically sign together.
 pub const MAX_OFFLINE_KEYS: usize = 16;
-/// Most by which owners may raise the generation above the anchored one, so that their successors always have a higher one.
+/// Limit on how far owners may raise the generation above the anchored one. It ensures that later
+/// owners can always appoint a higher generation.
 pub const MAX_GENERATION_STEP: u64 = 1_024;
 
 /// What an [`Approval`] is about.
@@ -37,12 +42,12 @@ pub const MAX_GENERATION_STEP: u64 = 1_024;
 )]
 #[serde(tag = "decision", rename_all = "snake_case")]
 pub enum Decision {
-    /// The record with this hash may change the validators ([`EpochRecord::hash`](crate::EpochRecord::hash)).
+    /// The record with this [hash](crate::EpochRecord::hash) may change the validators.
     Record {
         /// Hash of the record.
         hash: Hash,
     },
-    /// The key signs records and directives from now on, in place of that of every lower generation.
+    /// The key replaces the authorities of all lower generations.
     Authority {
         /// Generation of the key, from 1.
         generation: u64,
@@ -78,7 +83,8 @@ impl Decision {
     }
 }
 
-/// A signature under a [`Decision`]: of a holder of an offline key, or of a node that a record concerns.
+/// A signature that approves a decision. The signer is a holder of an offline key, an owner, or a
+/// node that a record concerns.
 #[derive(
     Clone,
     Copy,
@@ -107,23 +113,23 @@ impl Approval {
         }
     }
 
-    /// Returns whether the signature is that of `key` under the decision.
+    /// Returns whether the signature is a valid one by `key` over the decision.
     pub fn verify(&self, chain: &ChainRef, decision: &Decision) -> bool {
         self.key
             .verify(&decision.sign_bytes(chain), &self.signature)
     }
 }
 
-/// Why offline keys are not usable.
+/// Why a configuration of offline keys is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OfflineKeysFault {
-    /// There are none, or too many.
+    /// There are no keys, or too many.
     #[error("{0} keys, expected 1 to {MAX_OFFLINE_KEYS}")]
     Count(usize),
     /// A key is listed twice.
     #[error("{0} is listed twice")]
     Twice(PublicKey),
-    /// Two groups of holders could sign two decisions that exclude each other.
+    /// The threshold is unreachable, or so low that two groups could approve conflicting decisions.
     #[error(
         "threshold {threshold} of {keys} keys, expected more than half of them and at most all"
     )]
@@ -135,13 +141,14 @@ pub enum OfflineKeysFault {
     },
 }
 
-/// Keys that people hold, in the genesis as `offlineKeys`: `threshold` of them act together.
+/// Keys that people hold to oversee the authority. The genesis lists them as `offlineKeys`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OfflineKeys {
     /// The keys.
     pub keys: Vec<PublicKey>,
-    /// Signatures that a decision needs: more than half of the keys, so that no two groups decide at the same time.
+    /// Number of signatures that a decision needs. It is more than half of the keys, so that two
+    /// separate groups cannot approve conflicting decisions.
     pub threshold: usize,
 }
 
@@ -151,31 +158,39 @@ impl OfflineKeys {
     /// # Errors
     /// The first fault found.
     pub fn check(&self) -> Result<(), OfflineKeysFault> {
-        let (keys, threshold) = (self.keys.len(), self.threshold);
-        if keys == 0 || keys > MAX_OFFLINE_KEYS {
-            return Err(OfflineKeysFault::Count(keys));
+        let key_count = self.keys.len();
+        if key_count == 0 || key_count > MAX_OFFLINE_KEYS {
+            return Err(OfflineKeysFault::Count(key_count));
         }
-        let is_repeated = |(place, key): &(usize, &PublicKey)| self.keys[..*place].contains(key);
-        if let Some((_, key)) = self.keys.iter().enumerate().find(is_repeated) {
-            return Err(OfflineKeysFault::Twice(*key));
+
+        for (index, key) in self.keys.iter().enumerate() {
+            if self.keys[..index].contains(key) {
+                return Err(OfflineKeysFault::Twice(*key));
+            }
         }
-        if threshold * 2 <= keys || threshold > keys {
-            return Err(OfflineKeysFault::Threshold { threshold, keys });
+
+        let is_majority = self.threshold * 2 > key_count;
+        if !is_majority || self.threshold > key_count {
+            return Err(OfflineKeysFault::Threshold {
+                threshold: self.threshold,
+                keys: key_count,
+            });
         }
         Ok(())
     }
 
     /// Returns whether enough holders have approved a decision.
     pub fn approve(&self, chain: &ChainRef, decision: &Decision, approvals: &[Approval]) -> bool {
-        let approves = |key: &&PublicKey| {
-            let mut own = approvals.iter().filter(|approval| approval.key == **key);
-            own.any(|approval| approval.verify(chain, decision))
+        let has_approved = |key: &&PublicKey| {
+            approvals
+                .iter()
+                .any(|approval| approval.key == **key && approval.verify(chain, decision))
         };
-        self.keys.iter().filter(approves).count() >= self.threshold
+        self.keys.iter().filter(has_approved).count() >= self.threshold
     }
 }
 
-/// The decision of offline keys or owners that a key is the authority's from now on.
+/// A decision by offline keys or owners that makes a key the authority from now on.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
@@ -189,17 +204,18 @@ pub struct Appointment {
 }
 
 impl Appointment {
-    /// Returns the generation that an appointment claims, unverified; 0 without one.
+    /// Returns the generation that an appointment states, unverified; 0 without an appointment.
     pub fn generation_of(appointment: Option<&Self>) -> u64 {
         appointment.map_or(0, |appointment| appointment.generation)
     }
 
-    /// Returns whether there are more approvals than there can be holders. Anybody can add some, and each costs a signature check.
+    /// Returns whether there are more approvals than there can be signers. Anybody can add
+    /// approvals, and each costs a signature check.
     pub fn is_padded(&self) -> bool {
         self.approvals.len() > MAX_OFFLINE_KEYS + MAX_OWNERS
     }
 
-    /// Returns the authority that this claims to appoint.
+    /// Returns the authority that this appointment names, unverified.
     pub fn authority(&self) -> Authority {
         Authority {
             generation: self.generation,
@@ -224,7 +240,7 @@ impl Appointment {
     }
 }
 
-/// An appointment as its signers pass it on.
+/// The file in which an appointment is passed from one signer to the next.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppointmentFile {
     /// The appointment.
@@ -265,40 +281,59 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    /// Returns the authority that an appointment names; without one, that of the genesis. `None` when the chain has
-    /// none, or the appointment does not hold under these `owners`.
+    /// Returns the authority that an appointment names, or that of the genesis if there is no
+    /// appointment. Returns `None` if the chain has no authority, or if the appointment is not
+    /// valid under these `owners`.
     pub fn appointed(
         &self,
         chain: &ChainRef,
         owners: Option<&Ownership>,
         appointment: Option<&Appointment>,
     ) -> Option<Authority> {
-        let first = self.first?;
+        let genesis_key = self.first?;
         let Some(appointment) = appointment else {
             return Some(Authority {
                 generation: 0,
-                key: first,
+                key: genesis_key,
             });
         };
-        let (authority, approvals) = (appointment.authority(), &appointment.approvals);
-        let offline = || self.approve(chain, &appointment.decision(), approvals);
-        let is_valid = match owners.and_then(|owners| Some((owners, owners.charter.as_ref()?))) {
-            None => authority.generation > 0 && offline() == Some(true),
-            Some((_, charter)) if charter.anchored == Some(authority) => true,
-            Some((owners, charter)) => {
-                let step = authority.generation.saturating_sub(charter.generation());
-                let decision = appointment.decision_of_owners(charter);
-                (1..=MAX_GENERATION_STEP).contains(&step)
-                    && offline() != Some(false)
-                    && (owners.check_approvals(chain, &decision, approvals).is_ok()
-                        || mutant!(AnybodyAppoints))
-            }
-        };
-        is_valid.then_some(authority)
+
+        self.is_valid_appointment(chain, owners, appointment)
+            .then_some(appointment.authority())
     }
 
-    /// Returns the authority that signed a record; `None` when no authority of this chain did. `owners` are those of the epoch that
-    /// the record succeeds.
+    fn is_valid_appointment(
+        &self,
+        chain: &ChainRef,
+        owners: Option<&Ownership>,
+        appointment: &Appointment,
+    ) -> bool {
+        let authority = appointment.authority();
+        let approvals = &appointment.approvals;
+        let offline_approval = || self.approve(chain, &appointment.decision(), approvals);
+
+        let charter = owners.and_then(|owners| owners.charter.as_ref());
+        let Some((owners, charter)) = owners.zip(charter) else {
+            // Without a charter, only offline keys can appoint an authority.
+            return authority.generation > 0 && offline_approval() == Some(true);
+        };
+
+        // An anchored appointment stays valid even if the owners who signed it have been replaced.
+        if charter.anchored == Some(authority) {
+            return true;
+        }
+
+        // Any other appointment needs the current owners, and the offline keys if there are any.
+        let generation_step = authority.generation.saturating_sub(charter.generation());
+        let decision = appointment.decision_of_owners(charter);
+        (1..=MAX_GENERATION_STEP).contains(&generation_step)
+            && offline_approval() != Some(false)
+            && (owners.check_approvals(chain, &decision, approvals).is_ok()
+                || mutant!(AnybodyAppoints))
+    }
+
+    /// Returns the authority that signed a record, or `None` if no authority of this chain did.
+    /// `owners` are those of the epoch that the record succeeds.
     pub fn signer(
         &self,
         chain: &ChainRef,
@@ -306,19 +341,29 @@ impl Authorities {
         signed: &SignedRecord,
     ) -> Option<Authority> {
         let appointment = signed.appointment.as_deref();
-        let is_draft = matches!(
+        let authority = self.appointed(chain, owners, appointment)?;
+
+        // A record with a charter must anchor its own signer. Recovery and forced records are
+        // exempt, so that a newly appointed authority can sign the draft of the previous one.
+        let began_as_draft = matches!(
             signed.record.kind,
             RecordKind::Recovery | RecordKind::Forced
         );
         let anchors_signer =
             |charter: &Charter| charter.anchored == appointment.map(Appointment::authority);
-        self.appointed(chain, owners, appointment)
-            .filter(|_| is_draft || signed.record.charter().is_none_or(anchors_signer))
-            .filter(|authority| signed.verify(chain, &authority.key))
+        let has_valid_anchor = began_as_draft || signed.record.charter().is_none_or(anchors_signer);
+        if !has_valid_anchor {
+            return None;
+        }
+
+        signed.verify(chain, &authority.key).then_some(authority)
     }
 
-    /// As [`Self::signer`], with the owners taken from `sets`. If the record adopts a block that changes the owners, those on
-    /// either side of that block count: the survivors may know only one of the two.
+    /// Returns the authority that signed a record like [`Self::signer`], but finds the owners in
+    /// `sets`.
+    ///
+    /// If the record adopts a block that changes the owners, an appointment by either the old or
+    /// the new owners is valid, because the survivors may know only one of the two.
     pub fn signer_among(
         &self,
         chain: &ChainRef,
@@ -326,43 +371,58 @@ impl Authorities {
         signed: &SignedRecord,
     ) -> Option<Authority> {
         let record = &signed.record;
-        let succeeded = sets
+
+        // Try the owners of the epoch that the record succeeds, or the latest owners if that epoch
+        // is unknown.
+        let predecessor = sets
             .values()
             .rfind(|set| set.record_hash() == record.succeeds);
-        let known = succeeded.or(sets.values().next_back())?;
-        self.signer(chain, known.ownership(), signed).or_else(|| {
-            let before = adopting_set(chain, sets, record)?;
-            self.signer(chain, before.ownership(), signed).or_else(|| {
-                // Anybody can name owners in a record. A validator that acknowledges it has compared them with the block's.
-                let witnesses = witnesses(chain, signed, before);
-                let is_vouched_for = match record.kind {
-                    RecordKind::Forced => witnesses > 0 && self.consent_to(chain, signed, before),
-                    _ => witnesses > before.rule().byzantine_faults(before.len()),
-                };
-                let after = record
-                    .ownership
-                    .as_deref()
-                    .filter(|owned| is_vouched_for && owned.owners.len() <= MAX_OWNERS)?;
-                self.signer(chain, Some(after), signed)
-            })
-        })
+        let known_set = predecessor.or(sets.values().next_back())?;
+        if let Some(authority) = self.signer(chain, known_set.ownership(), signed) {
+            return Some(authority);
+        }
+
+        // Try the owners from before the adopted block.
+        let old_set = adopting_set(chain, sets, record)?;
+        if let Some(authority) = self.signer(chain, old_set.ownership(), signed) {
+            return Some(authority);
+        }
+
+        // Try the owners from after the adopted block, which the record itself names. Anybody can
+        // write owners into a record, so old validators must vouch for them: a validator
+        // acknowledges a draft only after it has compared these owners with the block's.
+        let acknowledgement_count = witnesses(chain, signed, old_set);
+        let is_vouched_for = match record.kind {
+            RecordKind::Forced => {
+                acknowledgement_count > 0 && self.consent_to(chain, signed, old_set)
+            }
+            _ => acknowledgement_count > old_set.rule().byzantine_faults(old_set.len()),
+        };
+        let new_owners = record.ownership.as_deref()?;
+        if !is_vouched_for || new_owners.owners.len() > MAX_OWNERS {
+            return None;
+        }
+        self.signer(chain, Some(new_owners), signed)
     }
 
-    /// Returns whether the authority may stop a node. Under offline keys it may not stop a validator: a thief would silence it to
-    /// take its seat without the change delay. Nor may it stop one that has an owner.
+    /// Returns whether the authority may stop a node.
+    ///
+    /// It may not stop a validator on a chain with offline keys or owners. A thief of the authority
+    /// key could otherwise silence a validator, and take its seat without the change delay.
     pub fn may_stop(&self, node: &PublicKey, validators: &ValidatorSet) -> bool {
-        (self.offline.is_none() && validators.ownership().is_none()) || !validators.contains(node)
+        let are_validators_protected = self.offline.is_some() || validators.ownership().is_some();
+        !(are_validators_protected && validators.contains(node))
     }
 
-    /// Returns whether a record that ends the epoch of `lost` has the consent that it needs: a forced record needs
-    /// [`Self::accepts_loss`].
+    /// Returns whether a record that ends the epoch of `lost` has the consent to data loss that it
+    /// needs. Only a forced record needs any; see [`Self::accepts_loss`].
     pub fn consent_to(&self, chain: &ChainRef, signed: &SignedRecord, lost: &ValidatorSet) -> bool {
         signed.record.kind != RecordKind::Forced
             || self.accepts_loss(chain, lost, &signed.approvals)
     }
 
-    /// Returns whether the holders of the offline keys and the owners of the seats, where there are any, accept a loss of data in
-    /// the epoch of `lost`.
+    /// Returns whether the holders of the offline keys and the owners of the seats, where there are
+    /// any, accept data loss in the epoch of `lost`.
     pub fn accepts_loss(
         &self,
         chain: &ChainRef,
@@ -375,7 +435,8 @@ impl Authorities {
         self.all_approve(chain, lost, &decision, approvals)
     }
 
-    /// Returns whether the same people let a site in the epoch of `in_force` disown a timeline.
+    /// Returns whether the holders of the offline keys and the owners, where there are any, let a
+    /// site in the epoch of `in_force` give up a later timeline in its archive.
     pub fn accepts_disown(
         &self,
         chain: &ChainRef,
@@ -388,7 +449,8 @@ impl Authorities {
             timeline,
         };
 
-        // Release 0.6 has only the wider consent, and programs written for it still pass that.
+        // Consent to data loss is accepted too. It is the only form that release 0.6 has, and
+        // programs written for that release still send it.
         self.all_approve(chain, in_force, &decision, approvals)
             || self.accepts_loss(chain, in_force, approvals)
     }
@@ -409,8 +471,11 @@ impl Authorities {
         holders_approve && owners_approve
     }
 
-    /// Returns the valid approvals among `offered` that a planned record lacks: of its members, of the `validators` in force, of
-    /// holders of offline keys, and of the owners who decide about it. Only the first one of each key is checked.
+    /// Returns the valid approvals among `offered` that a planned record still lacks.
+    ///
+    /// The possible signers are the record's members, the `validators` in force, the holders of
+    /// offline keys, and the owners who decide about the record. Only the first approval of each
+    /// key is verified.
     pub fn new_approvals(
         &self,
         chain: &ChainRef,
@@ -420,20 +485,30 @@ impl Authorities {
     ) -> Vec<Approval> {
         let members = signed.record.members.iter().chain(validators.members());
         let holders = self.offline.iter().flat_map(|offline| &offline.keys);
-        let mut missing: BTreeSet<_> = members.map(|m| &m.public_key).chain(holders).collect();
+        let mut missing_signers: BTreeSet<_> = members
+            .map(|member| &member.public_key)
+            .chain(holders)
+            .collect();
         if let Some(ownership) = deciders(validators, &signed.record) {
-            missing.extend(ownership.owners.iter().map(|owner| &owner.key));
+            missing_signers.extend(ownership.owners.iter().map(|owner| &owner.key));
         }
-        for known in &signed.approvals {
-            missing.remove(&known.key);
+        for approval in &signed.approvals {
+            missing_signers.remove(&approval.key);
         }
+
+        // A signer is removed even if its approval is invalid, so that a long list from a peer
+        // costs at most one signature check per possible signer.
         let hash = signed.record.hash(chain);
-        let first = offered.iter().filter(|new| missing.remove(&new.key));
-        let valid = first.filter(|new| new.verify(chain, &Decision::Record { hash }));
-        valid.copied().collect()
+        offered
+            .iter()
+            .filter(|approval| missing_signers.remove(&approval.key))
+            .filter(|approval| approval.verify(chain, &Decision::Record { hash }))
+            .copied()
+            .collect()
     }
 
-    /// Returns whether enough holders of offline keys have approved a decision. `None` where the genesis names none.
+    /// Returns whether enough holders of offline keys have approved a decision, or `None` if the
+    /// chain has no offline keys.
     pub fn approve(
         &self,
         chain: &ChainRef,
@@ -473,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn two_groups_of_holders_never_decide_at_the_same_time() {
+    fn offline_keys_must_be_distinct_and_limited_in_number_with_a_majority_threshold() {
         for (keys, good) in [(1, vec![1]), (2, vec![2]), (3, vec![2, 3]), (4, vec![3, 4])] {
             let seeds: Vec<u8> = (1..=keys).collect();
             let accepted = (0..=5).filter(|threshold| offline(&seeds, *threshold).check().is_ok());
@@ -503,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_offline_keys_appoint() {
+    fn without_owners_an_appointment_is_valid_only_if_enough_offline_keys_approve_it() {
         let authorities = Authorities {
             first: Some(key(9).public()),
             offline: Some(offline(&[1, 2, 3], 2)),

@@ -10,16 +10,17 @@ use utoipa::{
 
 use crate::ids::Height;
 
-/// Ranges that are named in a text; the others are counted.
-const NAMED_RANGES: usize = 4;
+/// How many ranges `Display` spells out. The blocks of further ranges are only counted.
+const MAX_DISPLAYED_RANGES: usize = 4;
 
-/// A set of heights: the first and last height of each range, ascending, with gaps between the ranges.
+/// A set of heights, stored as the first and last height of each range. The ranges are sorted, and
+/// neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<[Height; 2]>")]
 pub struct BlockRanges(Vec<[Height; 2]>);
 
 impl BlockRanges {
-    /// Returns the heights from `first` to `last`; none if `last` is lower.
+    /// Returns the heights from `first` to `last` inclusive; the empty set if `last` is lower.
     pub fn of(first: Height, last: Height) -> Self {
         vec![[first, last]].into()
     }
@@ -46,17 +47,15 @@ impl BlockRanges {
 
     /// Returns the number of heights.
     pub fn count(&self) -> u64 {
-        let lengths = self.iter().map(|range| range.end() - range.start());
-        lengths.fold(0, |sum, length| {
-            sum.saturating_add(length.saturating_add(1))
-        })
+        self.iter()
+            .map(|range| (range.end() - range.start()).saturating_add(1))
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns the range that contains a height.
     pub fn around(&self, height: Height) -> Option<RangeInclusive<u64>> {
-        let [first, last] = self
-            .0
-            .get(self.0.partition_point(|[_, last]| *last < height))?;
+        let index = self.0.partition_point(|[_, last]| *last < height);
+        let [first, last] = self.0.get(index)?;
         (*first <= height).then_some(first.0..=last.0)
     }
 
@@ -80,33 +79,49 @@ impl BlockRanges {
     /// Returns the heights that are not in `other`.
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {
-        let mut left = Vec::new();
+        let mut remaining = Vec::new();
         for &[first, last] in &self.0 {
-            let from = other.0.partition_point(|[_, end]| *end < first);
-            let mut next = Some(first);
-            for [start, end] in other.0[from..].iter().take_while(|cut| cut[0] <= last) {
-                if let Some(next) = next.filter(|next| next < start) {
-                    left.push([next, Height(start.0 - 1)]);
+            // The cuts are the ranges of `other` that overlap this range.
+            let first_cut = other.0.partition_point(|[_, cut_last]| *cut_last < first);
+            let cuts = other.0[first_cut..]
+                .iter()
+                .take_while(|[cut_first, _]| *cut_first <= last);
+
+            // Keep the part before each cut. `rest_start` is `None` after a cut up to `u64::MAX`.
+            let mut rest_start = Some(first);
+            for &[cut_first, cut_last] in cuts {
+                if let Some(start) = rest_start.filter(|start| *start < cut_first) {
+                    remaining.push([start, Height(cut_first.0 - 1)]);
                 }
-                next = end.0.checked_add(1).map(Height);
+                rest_start = cut_last.0.checked_add(1).map(Height);
             }
-            left.extend(next.filter(|next| *next <= last).map(|next| [next, last]));
+
+            // Keep the part after the last cut.
+            if let Some(start) = rest_start.filter(|start| *start <= last) {
+                remaining.push([start, last]);
+            }
         }
-        Self(left)
+        Self(remaining)
     }
 
-    /// Returns a superset of at most so many ranges, by closing the smallest gaps.
+    /// Returns a superset with at most `max_ranges` ranges, made by filling the smallest gaps.
     #[must_use]
-    pub fn coarsened(&self, most: usize) -> Self {
-        let gaps = self.0.windows(2).map(|pair| [pair[0][1], pair[1][0]]);
-        let mut gaps: Vec<_> = gaps.collect();
+    pub fn coarsened(&self, max_ranges: usize) -> Self {
+        // Each gap reaches from the end of one range to the start of the next.
+        let mut gaps: Vec<_> = self
+            .0
+            .windows(2)
+            .map(|pair| [pair[0][1], pair[1][0]])
+            .collect();
         gaps.sort_by_key(|[below, above]| above.0 - below.0);
-        gaps.truncate(self.0.len().saturating_sub(most));
+
+        let excess_ranges = self.0.len().saturating_sub(max_ranges);
+        gaps.truncate(excess_ranges);
         self.with(&gaps.into())
     }
 }
 
-// A derived schema would omit the length of a range.
+// A derived schema would not say that each range has exactly two elements.
 impl PartialSchema for BlockRanges {
     fn schema() -> RefOr<Schema> {
         let range = ArrayBuilder::new()
@@ -127,12 +142,14 @@ impl From<Vec<[Height; 2]>> for BlockRanges {
     fn from(mut ranges: Vec<[Height; 2]>) -> Self {
         ranges.retain(|[first, last]| first <= last);
         ranges.sort_unstable();
-        ranges.dedup_by(|[first, last], [_, end]| {
-            let touches = first.0 <= end.0.saturating_add(1);
-            if touches {
-                *end = (*end).max(*last);
+
+        // Merge each range into the previous one if the two overlap or touch.
+        ranges.dedup_by(|[first, last], [_, previous_last]| {
+            let joins_previous = first.0 <= previous_last.0.saturating_add(1);
+            if joins_previous {
+                *previous_last = (*previous_last).max(*last);
             }
-            touches
+            joins_previous
         });
         Self(ranges)
     }
@@ -151,7 +168,7 @@ impl FromIterator<Self> for BlockRanges {
     }
 }
 
-/// `block 7`, or `blocks 1 to 900, 950`.
+/// Formats the set like `block 7` or `blocks 1 to 900, 950`.
 impl fmt::Display for BlockRanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.count() {
@@ -159,13 +176,16 @@ impl fmt::Display for BlockRanges {
             1 => "block",
             _ => "blocks",
         })?;
-        for (index, [first, last]) in self.0.iter().take(NAMED_RANGES).enumerate() {
-            write!(f, "{} {first}", if index == 0 { "" } else { "," })?;
+
+        for (index, [first, last]) in self.0.iter().take(MAX_DISPLAYED_RANGES).enumerate() {
+            let separator = if index == 0 { "" } else { "," };
+            write!(f, "{separator} {first}")?;
             if first != last {
                 write!(f, " to {last}")?;
             }
         }
-        match self.0.get(NAMED_RANGES..) {
+
+        match self.0.get(MAX_DISPLAYED_RANGES..) {
             None | Some([]) => Ok(()),
             Some(rest) => write!(f, " and {} more", Self(rest.to_vec()).count()),
         }
@@ -213,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn untidy_ranges_are_normalised_when_read() {
+    fn unsorted_overlapping_and_empty_ranges_are_normalised_when_deserialised() {
         let most = 1 << 60;
         let text = format!("[[9,{most}],[5,4],[1,2],[3,3],[20,30]]");
         let ranges: BlockRanges = serde_json::from_str(&text).unwrap();
@@ -226,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_names_the_first_ranges() {
+    fn display_lists_the_first_ranges_and_counts_the_remaining_blocks() {
         let text = |heights: &[u64]| {
             BlockRanges::from_iter(heights.iter().copied().map(Height)).to_string()
         };

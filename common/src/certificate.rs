@@ -1,4 +1,4 @@
-//! Signed votes, and the certificate that makes a block final.
+//! The commit certificate, which proves that a block is final, and the bytes that a vote signs.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,8 @@ pub enum VoteKind {
 
 /// Returns the bytes that a validator signs for a vote; `block` is `None` for a vote for nil.
 ///
-/// The bytes include chain and epoch, so that a vote of another chain or of a superseded epoch counts for nothing.
+/// The bytes include the chain and the epoch, so that a vote cannot be replayed on another chain or
+/// in another epoch.
 pub fn vote_sign_bytes(
     chain: &ChainRef,
     epoch: Epoch,
@@ -52,7 +53,7 @@ pub fn vote_sign_bytes(
     sign_bytes(domain::VOTE, &(chain, epoch, height, round, kind, block))
 }
 
-/// Proof that a block is final: precommits of one round for it by a quorum of the epoch's validators.
+/// Proof that a block is final: precommits for it in one round by a quorum of its epoch.
 #[derive(
     Clone,
     Debug,
@@ -78,7 +79,7 @@ pub struct CommitCertificate {
     pub signatures: Vec<(PublicKey, Signature)>,
 }
 
-/// Why a certificate proves nothing.
+/// Why a certificate is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// The certificate is of another epoch than the validator set.
@@ -109,7 +110,7 @@ pub enum CertificateError {
 }
 
 impl CommitCertificate {
-    /// Returns the precommits that it is made of. Each can be verified without knowing the validator set.
+    /// Returns the certificate's precommits. Each can be verified without the validator set.
     pub fn precommits(&self) -> impl Iterator<Item = SignedVote> {
         self.signatures
             .iter()
@@ -150,7 +151,8 @@ impl CommitCertificate {
         )
     }
 
-    /// As [`Self::verify`], except for the signatures, which are nearly all of its cost.
+    /// Checks that the signers are a quorum of `validators`. Unlike [`Self::verify`] it skips the
+    /// signatures, which are nearly all of the cost.
     ///
     /// # Errors
     /// The first fault found.
@@ -168,14 +170,14 @@ pub(crate) fn verify_quorum(
     validators: &ValidatorSet,
 ) -> Result<(), CertificateError> {
     check_signers(signatures, epoch, validators)?;
+
     let message = vote_sign_bytes(chain, epoch, height, round, kind, Some(block));
-    match signatures
-        .iter()
-        .find(|(signer, signature)| !signer.verify(&message, signature))
-    {
-        Some((signer, _)) => Err(CertificateError::BadSignature(*signer)),
-        None => Ok(()),
+    for (signer, signature) in signatures {
+        if !signer.verify(&message, signature) {
+            return Err(CertificateError::BadSignature(*signer));
+        }
     }
+    Ok(())
 }
 
 /// Checks that the signers are a quorum of `validators`, each listed once.
@@ -190,6 +192,7 @@ fn check_signers(
             expected: validators.epoch(),
         });
     }
+
     let mut signers = BTreeSet::new();
     for (signer, _) in signatures {
         if !validators.contains(signer) {
@@ -199,6 +202,7 @@ fn check_signers(
             return Err(CertificateError::DuplicateSigner(*signer));
         }
     }
+
     let quorum = validators.quorum();
     if signers.len() < quorum {
         return Err(CertificateError::NoQuorum {
@@ -260,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_the_epoch_makes_a_certificate() {
+    fn a_certificate_signed_by_a_quorum_of_the_epoch_is_valid() {
         assert_eq!(
             certificate(&[1, 2, 3]).verify(&CHAIN, &validators()),
             Ok(())
@@ -272,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn each_forgery_is_named() {
+    fn each_kind_of_invalid_certificate_is_rejected_with_its_own_error() {
         let check = |certificate: CommitCertificate| certificate.verify(&CHAIN, &validators());
         let first = key(1).public();
         assert_eq!(

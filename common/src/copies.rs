@@ -1,12 +1,14 @@
-//! Who holds which blocks of a chain.
+//! Tracks which holders have a copy of which blocks. A *holder* is a node, a disk, a backup or an
+//! object of the archive.
 //!
-//! Everything that deletes history, or promises that it can be restored, asks [`Copies`]: the archive's retention, `backup --keep`,
-//! pruning, the expiry of a replaced node's data, the plan of a restore, `backup list` and `backup verify`. They differ only in
-//! which holders they count. With a rule of its own, one of them could delete what another relies on.
+//! Everything that deletes history, or promises that it can be restored, asks [`Copies`]: the
+//! archive's retention, `backup --keep`, pruning, the expiry of a replaced node's data, the plan of
+//! a restore, `backup list` and `backup verify`. These callers differ only in which holders they
+//! count. If each had its own rule, one could delete blocks that another relies on.
 
 use crate::{BlockRanges, Height, Timelines};
 
-/// The copies of one chain's blocks. `H` names a holder: a node, a disk, a backup or an object of the archive.
+/// The copies of one chain's blocks. `H` identifies a holder.
 #[derive(Clone, Debug)]
 pub struct Copies<H> {
     holders: Vec<(H, BlockRanges)>,
@@ -20,7 +22,8 @@ impl<H> Default for Copies<H> {
     }
 }
 
-/// Collects holders with their blocks. Where a holder may be on another timeline, pass its blocks through [`shared_blocks`].
+/// Collects holders with their blocks. If a holder may be on another timeline, first pass its
+/// blocks through [`shared_blocks`].
 impl<H> FromIterator<(H, BlockRanges)> for Copies<H> {
     fn from_iter<I: IntoIterator<Item = (H, BlockRanges)>>(holders: I) -> Self {
         Self {
@@ -30,29 +33,31 @@ impl<H> FromIterator<(H, BlockRanges)> for Copies<H> {
 }
 
 impl<H> Copies<H> {
-    /// Counts one more holder.
+    /// Adds a holder with its blocks.
     pub fn add(&mut self, holder: H, blocks: BlockRanges) {
         self.holders.push((holder, blocks));
     }
 
-    /// Returns the blocks that have a copy.
+    /// Returns the blocks that have at least one copy.
     pub fn held(&self) -> BlockRanges {
         let ranges = self.holders.iter().flat_map(|(_, blocks)| blocks.iter());
         let bounds = ranges.map(|range| [Height(*range.start()), Height(*range.end())]);
         Vec::from_iter(bounds).into()
     }
 
-    /// Returns those of `blocks` that have no copy. Whatever has one of them holds its last copy, and must not be deleted.
+    /// Returns those of `blocks` that have no copy. If `blocks` are those of a holder that is not
+    /// counted here, that holder has the last copy of the result and must not be deleted.
     pub fn missing(&self, blocks: &BlockRanges) -> BlockRanges {
         blocks.without(&self.held())
     }
 
     /// Returns those of `blocks` that have fewer than `needed` copies.
     pub fn scarce(&self, blocks: &BlockRanges, needed: usize) -> BlockRanges {
-        // `at_least[n]` are the blocks with n copies or more.
+        // `at_least[n]` are the blocks of which the holders so far have n or more copies.
         let mut at_least = vec![BlockRanges::default(); needed + 1];
         at_least[0] = blocks.clone();
         for (_, held) in &self.holders {
+            // Go from high counts to low ones, so that this holder adds only one copy of a block.
             for count in (1..=needed).rev() {
                 let gained = at_least[count - 1].within(held);
                 at_least[count] = at_least[count].with(&gained);
@@ -62,9 +67,11 @@ impl<H> Copies<H> {
         blocks.without(&at_least[needed])
     }
 
-    /// Returns the lowest block that can be restored with block `end`, or `None` if `end` has no copy.
+    /// Returns the lowest block that can be restored together with block `end`, or `None` if `end`
+    /// has no copy.
     ///
-    /// A block is proven by the one above it, so nothing below a gap can be restored, even if it has a copy.
+    /// A block is verified by the parent hash in the block above it. So nothing below a gap can be
+    /// restored, even if it has a copy.
     pub fn oldest_restorable(&self, end: Height) -> Option<Height> {
         self.held().around(end).map(|run| Height(*run.start()))
     }
@@ -77,7 +84,7 @@ impl<H> Copies<H> {
             .map(|(holder, _)| holder)
     }
 
-    /// Returns the holders that have one of `blocks` or more.
+    /// Returns the holders that have at least one of `blocks`.
     pub fn holders_of_any<'a>(&'a self, blocks: &'a BlockRanges) -> impl Iterator<Item = &'a H> {
         self.holders
             .iter()
@@ -86,11 +93,16 @@ impl<H> Copies<H> {
     }
 }
 
-/// Returns those of a holder's `blocks` that are also blocks of the chain on `line`. `holder` are the holder's own timelines.
+/// Returns those of a holder's `blocks` that also belong to the chain with `chain_timelines`.
 ///
-/// Above the height at which the two have branched, the holder has other blocks, which are no copies.
-pub fn shared_blocks(line: &Timelines, holder: &Timelines, blocks: &BlockRanges) -> BlockRanges {
-    match line.shared_with(holder) {
+/// Above the height at which the holder's timelines branch off, the holder has different blocks.
+/// Those must not count as copies.
+pub fn shared_blocks(
+    chain_timelines: &Timelines,
+    holder_timelines: &Timelines,
+    blocks: &BlockRanges,
+) -> BlockRanges {
+    match chain_timelines.shared_with(holder_timelines) {
         Some(last_shared) => blocks.within(&BlockRanges::of(Height(0), last_shared)),
         None => blocks.clone(),
     }
@@ -112,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_agrees_with_counting_block_by_block() {
+    fn queries_agree_with_counting_the_copies_of_each_block() {
         for masks in 0..1 << 12 {
             let held = [masks, masks >> 4, masks >> 8].map(subset);
             let copies: Copies<usize> = held.iter().cloned().enumerate().collect();
@@ -136,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn holders_are_named_by_what_they_have() {
+    fn holders_are_found_by_having_all_or_any_of_the_given_blocks() {
         let copies = Copies::from_iter([("old", blocks(1, 5)), ("new", blocks(4, 9))]);
 
         assert!(copies.holders_of_all(&blocks(3, 5)).eq(&["old"]));
@@ -145,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_of_an_abandoned_branch_are_no_copies() {
+    fn blocks_of_an_abandoned_timeline_do_not_count_as_copies() {
         let original = Timelines::default();
         let restarted = Timelines(vec![Timeline {
             epoch: Epoch(64),

@@ -1,4 +1,5 @@
-//! Ed25519 identity: a node's validator key and its libp2p peer id are one key.
+//! Ed25519 keys and signatures. A node has one key, which serves as both its validator key and its
+//! libp2p identity.
 
 use borsh::BorshSerialize;
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
@@ -13,7 +14,8 @@ hex_bytes! {
 }
 
 hex_bytes! {
-    /// The first bytes of a public key: names one of a few known keys where there is no room for all of it.
+    /// The first bytes of a public key. Identifies one of a few known keys where the whole key
+    /// would not fit.
     KeyPrefix, 8, "start of a public key"
 }
 
@@ -23,10 +25,11 @@ hex_bytes! {
 }
 
 impl Signature {
-    /// Stands where a signature is still to be made. No key has it: its first half is a point of small order.
+    /// Placeholder for a signature that is still to be made. It verifies under no key, because its
+    /// first half is a point of small order.
     pub const MISSING: Self = Self([0; 64]);
 
-    /// Whether the signature is still to be made.
+    /// Returns whether this is the placeholder [`Self::MISSING`].
     pub fn is_missing(&self) -> bool {
         *self == Self::MISSING
     }
@@ -36,68 +39,76 @@ impl Signature {
 /// protobuf form of an Ed25519 public key (libp2p specs, "Peer Ids and Keys").
 const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 
-/// Valid signatures that this process remembers: several heights of the votes of 128 validators, in half a megabyte.
-const VALID_SIGNATURES: usize = 2_048;
-/// Longest message whose signature is remembered, bytes: longer than a vote or a directive.
-const LONGEST_REMEMBERED: usize = 1_024;
+/// Size of the signature cache: enough for several heights of the votes of 128 validators, in half
+/// a megabyte.
+const SIGNATURE_CACHE_SLOTS: usize = 2_048;
+/// Size limit of a message whose signature is cached. It exceeds the size of a vote or a directive.
+const MAX_CACHED_MESSAGE_BYTES: usize = 1_024;
 
-/// Valid signatures, each at the place that its first bytes give; a newer one displaces an older.
+/// A direct-mapped cache of valid signatures. A new signature evicts the one in its slot.
 ///
-/// One vote arrives alone, again when it is sent again, and once more inside certificates. Only valid ones are here, by
-/// key, signature and message: an attacker who fills the table makes verification slower, never wrong.
-static VALID: Mutex<[Option<Valid>; VALID_SIGNATURES]> =
-    Mutex::new([const { None }; VALID_SIGNATURES]);
+/// The cache saves verifying one vote several times: when it first arrives, when it is repeated,
+/// and inside certificates. A hit requires the same key, signature and message, so an attacker who
+/// fills the cache can make verification slower, but never wrong.
+static SIGNATURE_CACHE: Mutex<[Option<VerifiedSignature>; SIGNATURE_CACHE_SLOTS]> =
+    Mutex::new([const { None }; SIGNATURE_CACHE_SLOTS]);
 
-/// A valid signature.
-struct Valid {
+/// A signature that is known to be valid for this key and message.
+struct VerifiedSignature {
     key: [u8; 32],
     signature: [u8; 64],
     message: Box<[u8]>,
 }
 
-impl Valid {
-    /// The place of a signature. Its bytes are as good as random.
-    fn place(signature: &[u8; 64]) -> usize {
-        usize::from(u16::from_le_bytes([signature[0], signature[1]])) % VALID_SIGNATURES
+impl VerifiedSignature {
+    /// Returns the cache slot of a signature. Its first bytes are pseudorandom, so they need no
+    /// hashing.
+    fn slot(signature: &[u8; 64]) -> usize {
+        usize::from(u16::from_le_bytes([signature[0], signature[1]])) % SIGNATURE_CACHE_SLOTS
     }
 
-    fn is_remembered(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> bool {
-        let valid = VALID.lock();
-        valid[Self::place(signature)].as_ref().is_some_and(|valid| {
-            valid.signature == *signature && valid.key == *key && *valid.message == *message
+    fn is_cached(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> bool {
+        let cache = SIGNATURE_CACHE.lock();
+        cache[Self::slot(signature)].as_ref().is_some_and(|cached| {
+            cached.signature == *signature && cached.key == *key && *cached.message == *message
         })
     }
 
-    fn remember(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) {
-        if message.len() > LONGEST_REMEMBERED {
+    /// Caches a signature, which the caller must have verified or made itself.
+    fn add_to_cache(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) {
+        if message.len() > MAX_CACHED_MESSAGE_BYTES {
             return;
         }
-        let new = Self {
+
+        let entry = Self {
             key: *key,
             signature: *signature,
             message: message.into(),
         };
-        let mut valid = VALID.lock();
-        valid[Self::place(signature)] = Some(new);
+        let mut cache = SIGNATURE_CACHE.lock();
+        cache[Self::slot(signature)] = Some(entry);
     }
 }
 
 impl PublicKey {
-    /// Returns whether `signature` is a valid signature of this key over `message`. Verification is strict:
-    /// small-order keys and non-canonical signatures are refused, so that all nodes reach the same result. The result
-    /// is remembered.
+    /// Returns whether `signature` is a valid signature of this key over `message`, and caches it
+    /// if so.
+    ///
+    /// Verification is strict: small-order keys and non-canonical signatures are refused, so that
+    /// all nodes reach the same result.
     pub fn verify(&self, message: &[u8], signature: &Signature) -> bool {
-        if Valid::is_remembered(&self.0, message, &signature.0) {
+        if VerifiedSignature::is_cached(&self.0, message, &signature.0) {
             return true;
         }
-        let valid = VerifyingKey::from_bytes(&self.0).is_ok_and(|key| {
+
+        let is_valid = VerifyingKey::from_bytes(&self.0).is_ok_and(|key| {
             let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
             key.verify_strict(message, &signature).is_ok()
         });
-        if valid {
-            Valid::remember(&self.0, message, &signature.0);
+        if is_valid {
+            VerifiedSignature::add_to_cache(&self.0, message, &signature.0);
         }
-        valid
+        is_valid
     }
 
     /// Returns the first bytes of this key.
@@ -114,17 +125,18 @@ impl PublicKey {
         bs58::encode(bytes).into_string()
     }
 
-    /// Reads the key inside a libp2p peer id.
+    /// Extracts the key from a libp2p peer id.
     ///
     /// # Errors
-    /// When the text is not base58 of an Ed25519 peer id.
+    /// When the text is not the base58 form of an Ed25519 peer id.
     pub fn from_peer_id(text: &str) -> Result<Self, ParseIdError> {
-        let bytes = bs58::decode(text).into_vec().ok();
+        let bytes = bs58::decode(text)
+            .into_vec()
+            .map_err(|_| ParseIdError::PeerId)?;
         let key = bytes
-            .as_deref()
-            .and_then(|b| b.strip_prefix(&PEER_ID_PREFIX));
-        let key = key.and_then(|key| key.try_into().ok());
-        key.map(Self).ok_or(ParseIdError::PeerId)
+            .strip_prefix(&PEER_ID_PREFIX)
+            .ok_or(ParseIdError::PeerId)?;
+        key.try_into().map(Self).map_err(|_| ParseIdError::PeerId)
     }
 }
 
@@ -153,10 +165,10 @@ impl KeyPair {
         PublicKey(self.0.verifying_key().to_bytes())
     }
 
-    /// Signs bytes that start with their domain (see [`domain`]).
+    /// Signs a message, which must start with one of the [`domain`] prefixes.
     pub fn sign(&self, message: &[u8]) -> Signature {
         let signature = self.0.sign(message).to_bytes();
-        Valid::remember(self.0.verifying_key().as_bytes(), message, &signature);
+        VerifiedSignature::add_to_cache(self.0.verifying_key().as_bytes(), message, &signature);
         Signature(signature)
     }
 }
@@ -183,23 +195,26 @@ pub mod domain {
     pub const REQUEST: &[u8] = b"axolotl/request/1\0";
     /// Directives of the registry to a node.
     pub const DIRECTIVE: &[u8] = b"axolotl/directive/1\0";
-    /// The registry's notice to a process that another process has its key.
+    /// The registry's notice to a process that another process uses its key.
     pub const OTHER_PROCESS: &[u8] = b"axolotl/other-process/1\0";
-    /// The authority's notice that a starting validator is an old copy.
+    /// The authority's order that a starting validator must not vote, because its data is an old
+    /// copy.
     pub const HOLD: &[u8] = b"axolotl/hold/1\0";
     /// The authority's permission to read a snapshot from a node.
     pub const SNAPSHOT: &[u8] = b"axolotl/snapshot/1\0";
     /// The statement of a sealed validator.
     pub const STATEMENT: &[u8] = b"axolotl/statement/1\0";
-    /// A validator's seal note: only that it is sealed.
+    /// A validator's seal note, which states only that the validator is sealed.
     pub const SEAL: &[u8] = b"axolotl/seal/1\0";
     /// The proof that the signer of a request has a token.
     pub const TOKEN: &[u8] = b"axolotl/token/1\0";
-    /// The authority's signature from which the key of all tokens derives. It never leaves the registry.
+    /// The message from whose signature the authority derives the key of all tokens. That signature
+    /// never leaves the registry.
     pub const TOKEN_KEY: &[u8] = b"axolotl/token-key/1\0";
-    /// The authority's signature from which the key of its CA derives. It never leaves the registry.
+    /// The message from whose signature the authority derives the key of its CA. That signature
+    /// never leaves the registry.
     pub const CA_KEY: &[u8] = b"axolotl/ca-key/1\0";
-    /// A staged draft of a recovery record.
+    /// A validator's acknowledgement that it has staged the draft of a recovery record.
     pub const ACKNOWLEDGEMENT: &[u8] = b"axolotl/acknowledgement/1\0";
     /// Decisions about who may change the validators.
     pub const APPROVAL: &[u8] = b"axolotl/approval/1\0";
@@ -211,7 +226,7 @@ pub mod domain {
 
 /// Returns the bytes that are signed for `value`: the domain, then the borsh encoding.
 pub fn sign_bytes(domain: &[u8], value: &impl BorshSerialize) -> Vec<u8> {
-    // A vote fits, so that signing one allocates once.
+    // The capacity suffices for a vote, so that encoding a vote allocates only once.
     let mut bytes = Vec::with_capacity(256);
     bytes.extend_from_slice(domain);
     value
@@ -223,7 +238,7 @@ pub fn sign_bytes(domain: &[u8], value: &impl BorshSerialize) -> Vec<u8> {
 /// Returns random bytes from the operating system.
 ///
 /// # Panics
-/// When the system has no randomness: no key may be generated then.
+/// When the operating system provides no randomness, since no key may be generated without it.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the operating system has no randomness");
@@ -235,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_key_has_the_missing_signature() {
+    fn the_placeholder_signature_never_verifies() {
         for seed in 0..8 {
             let key = KeyPair::from_seed(&[seed; 32]).public();
             assert!(!key.verify(b"message", &Signature::MISSING));
@@ -243,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_id_is_its_key() {
+    fn a_key_round_trips_through_its_peer_id_and_invalid_peer_ids_are_refused() {
         let key = KeyPair::from_seed(&[7; 32]).public();
         let peer_id = key.peer_id();
         assert!(peer_id.starts_with("12D3KooW"), "{peer_id}");
@@ -262,12 +277,12 @@ mod tests {
     }
 
     #[test]
-    fn signatures_hold_for_one_message_and_key() {
+    fn a_signature_verifies_only_for_its_message_and_key_even_when_cached() {
         let (one, two) = (KeyPair::from_seed(&[1; 32]), KeyPair::from_seed(&[2; 32]));
         let signature = one.sign(b"message");
         // Remembered since it was made, then verified, then remembered again.
         assert!(one.public().verify(b"message", &signature));
-        *VALID.lock() = [const { None }; VALID_SIGNATURES];
+        *SIGNATURE_CACHE.lock() = [const { None }; SIGNATURE_CACHE_SLOTS];
         assert!(one.public().verify(b"message", &signature));
         assert!(one.public().verify(b"message", &signature));
         assert!(!one.public().verify(b"massage", &signature));
@@ -276,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_not_printed() {
+    fn debug_output_omits_the_secret_key() {
         let key = KeyPair::from_seed(&[1; 32]);
         assert!(!format!("{key:?}").contains(&hex::encode(&key.seed()[..4])));
     }

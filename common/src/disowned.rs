@@ -1,25 +1,29 @@
-//! What the registry and the backup tools both know of a disowned timeline: the name of its mark in
-//! the archive, and the advice for a site that still writes it.
+//! Names and advice about disowned timelines, shared by the registry and the backup tools.
+//!
+//! A timeline is *disowned* when an operator has given it up in a backup archive, so that restores
+//! skip it. The archive records this in an object called the timeline's *mark*.
 
 use std::fmt::Display;
 
 use crate::Epoch;
 
-/// The archive's directory of the marks.
+/// The directory of an archive that holds the marks.
 pub const DIRECTORY: &str = "disowned";
 
-/// Returns a timeline as the names of all objects in an archive have it. `record` is the start of
-/// its record's hash, or a wildcard.
+/// Returns the name of a timeline, as it appears in the names of an archive's objects. `record` is
+/// a prefix of the hash of the timeline's first record, or a wildcard.
 pub fn timeline_name(epoch: Epoch, record: impl Display) -> String {
     format!("{:08}-{record}", epoch.0)
 }
 
-/// Returns the name of the object that marks the timeline with this [name](timeline_name).
+/// Returns the name of the object that marks a timeline as disowned. `timeline` is the result of
+/// [`timeline_name`].
 pub fn mark(timeline: impl Display) -> String {
     format!("{DIRECTORY}/{timeline}.age")
 }
 
-/// Returns what follows for a site whose timeline has this [`mark`], and the remedy.
+/// Returns the consequence and the remedy for a site that still writes the timeline with this
+/// [`mark`].
 pub fn advice(mark: &str) -> String {
     format!(
         "another site continues the chain, and a restore would skip the blocks made here. Stop one \

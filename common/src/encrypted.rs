@@ -1,15 +1,15 @@
-//! Data that a password protects: secret keys at rest, and back-ups.
+//! Password-based encryption of secret keys at rest, and of registry backups.
 //!
-//! | bytes | hold |
+//! | Bytes | Content |
 //! |---|---|
 //! | 11 | `AXOLOTL-ENC` |
-//! | 1 | version, which also fixes the costs below |
-//! | 16 | salt of scrypt |
+//! | 1 | format version, which also determines the scrypt parameters |
+//! | 16 | scrypt salt |
 //! | 24 | nonce |
-//! | … | data under XChaCha20-Poly1305, and its tag of 16 bytes |
-//! | 32 | SHA-256 of everything before it |
+//! | … | XChaCha20-Poly1305 ciphertext, followed by its tag of 16 bytes |
+//! | 32 | SHA-256 of all preceding bytes |
 //!
-//! The checksum is no protection: it tells a damaged copy from a wrong password.
+//! The checksum adds no security. It only distinguishes a damaged copy from a wrong password.
 
 use chacha20poly1305::{AeadInPlace, KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use sha2::{Digest, Sha256};
@@ -23,26 +23,27 @@ const SALT_BYTES: usize = 16;
 const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
-/// Bytes that encryption adds.
+/// How much longer the encrypted data is than the plaintext.
 const ADDED_BYTES: usize = MAGIC.len() + 1 + SALT_BYTES + NONCE_BYTES + TAG_BYTES + CHECKSUM_BYTES;
 
-/// log2 of scrypt's N. With r = 8 and p = 3 it is as strong as the least that OWASP recommends, and takes 32 MiB instead
-/// of 128: registries run in small containers. The costs are never read from a file, so that none can ask for more.
+/// log2 of scrypt's N. With r = 8 and p = 3 this is as strong as OWASP's minimum, but takes 32 MiB
+/// instead of 128, which matters because registries run in small containers. The parameters are
+/// never read from a file, so that a crafted file cannot demand more memory or time.
 const SCRYPT_LOG_N: u8 = 15;
 const SCRYPT_R: u32 = 8;
 const SCRYPT_P: u32 = 3;
 
-/// What encrypted data is. Data of one kind is never accepted as another.
+/// What is encrypted. Data that was encrypted for one purpose cannot be decrypted for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// The seed of a secret key.
     Key,
-    /// A back-up of a registry.
+    /// A backup of a registry.
     BackUp,
 }
 
 impl Purpose {
-    /// Returns what is authenticated together with the data.
+    /// Returns the associated data, which the cipher authenticates together with the ciphertext.
     fn domain(self) -> &'static [u8] {
         match self {
             Self::Key => b"axolotl/encrypted-key/1\0",
@@ -57,18 +58,19 @@ pub enum DecryptError {
     /// The data was not encrypted by this program.
     #[error("it was not encrypted by this program")]
     Foreign,
-    /// A newer program wrote the data.
+    /// A newer release wrote the data, in this version of the format.
     #[error("it has version {0}, this binary supports {VERSION}; use a newer release")]
     Newer(u8),
-    /// The checksum does not match.
+    /// The data is truncated, or its checksum does not match.
     #[error("it is damaged; take another copy")]
     Damaged,
-    /// The checksum matches, the tag does not.
+    /// The checksum matches, but the authentication tag does not.
     #[error("the password is wrong")]
     Password,
 }
 
-fn cipher(password: &str, salt: &[u8; SALT_BYTES]) -> XChaCha20Poly1305 {
+/// Returns the cipher whose key scrypt derives from the password and the salt.
+fn derive_cipher(password: &str, salt: &[u8; SALT_BYTES]) -> XChaCha20Poly1305 {
     let mut key = Zeroizing::new([0u8; 32]);
     let params = scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, SCRYPT_P)
         .expect("the costs are constants within scrypt's bounds");
@@ -81,28 +83,32 @@ fn cipher(password: &str, salt: &[u8; SALT_BYTES]) -> XChaCha20Poly1305 {
 pub fn encrypt(purpose: Purpose, password: &str, data: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT_BYTES] = random_bytes();
     let nonce: [u8; NONCE_BYTES] = random_bytes();
-    // Never moved while it holds the data in clear.
+
+    // Allocate the final size at once. A reallocation could leave plaintext in freed memory.
     let mut bytes = Vec::with_capacity(data.len() + ADDED_BYTES);
     bytes.extend_from_slice(MAGIC);
     bytes.push(VERSION);
     bytes.extend_from_slice(&salt);
     bytes.extend_from_slice(&nonce);
-    let head = bytes.len();
+
+    let header_len = bytes.len();
     bytes.extend_from_slice(data);
     let nonce: &XNonce = (&nonce).into();
-    let tag = cipher(password, &salt)
-        .encrypt_in_place_detached(nonce, purpose.domain(), &mut bytes[head..])
+    let tag = derive_cipher(password, &salt)
+        .encrypt_in_place_detached(nonce, purpose.domain(), &mut bytes[header_len..])
         .expect("what fits into memory is below the cipher's limit of 256 GiB");
     bytes.extend_from_slice(&tag);
+
     let checksum = Sha256::digest(&bytes);
     bytes.extend_from_slice(&checksum);
     bytes
 }
 
-/// Checks what [`encrypt`] returned as far as that is possible without the password. Returns it without its checksum.
+/// Checks the magic bytes, the version and the checksum of encrypted data, which needs no password.
+/// Returns the data without its checksum.
 ///
 /// # Errors
-/// When the bytes are something else, or damaged.
+/// When the bytes are not a result of [`encrypt`], are of a newer version, or are damaged.
 pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
     let rest = bytes.strip_prefix(MAGIC).ok_or(DecryptError::Foreign)?;
     match rest.first() {
@@ -110,6 +116,7 @@ pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
         Some(&version) => return Err(DecryptError::Newer(version)),
         None => return Err(DecryptError::Damaged),
     }
+
     let (content, checksum) = bytes
         .split_last_chunk::<CHECKSUM_BYTES>()
         .ok_or(DecryptError::Damaged)?;
@@ -119,36 +126,41 @@ pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
     Ok(content)
 }
 
-/// Decrypts what [`encrypt`] returned.
+/// Decrypts the result of [`encrypt`].
 ///
 /// # Errors
-/// When the bytes are something else, damaged, or encrypted with another password.
+/// When [`check`] fails, or the bytes were encrypted with another password or for another purpose.
 pub fn decrypt(
     purpose: Purpose,
     password: &str,
     bytes: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
     let content = check(bytes)?;
-    let parts = || {
-        let rest = content.get(MAGIC.len() + 1..)?;
-        let (salt, rest) = rest.split_first_chunk::<SALT_BYTES>()?;
-        let (nonce, rest) = rest.split_first_chunk::<NONCE_BYTES>()?;
-        let (data, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
-        Some((salt, nonce, data, tag))
+
+    let damaged = DecryptError::Damaged;
+    let rest = content.get(MAGIC.len() + 1..).ok_or(damaged)?;
+    let (salt, rest) = rest.split_first_chunk::<SALT_BYTES>().ok_or(damaged)?;
+    let (nonce, rest) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(damaged)?;
+    let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(damaged)?;
+    let nonce: &XNonce = nonce.into();
+    let tag: &Tag = tag.into();
+
+    let decrypt_with = |password: &str| {
+        let mut data = Zeroizing::new(ciphertext.to_vec());
+        derive_cipher(password, salt)
+            .decrypt_in_place_detached(nonce, purpose.domain(), &mut data[..], tag)
+            .ok()?;
+        Some(data)
     };
-    let (salt, nonce, data, tag) = parts().ok_or(DecryptError::Damaged)?;
-    let (nonce, tag): (&XNonce, &Tag) = (nonce.into(), tag.into());
-    let open = |password: &str| {
-        let mut data = Zeroizing::new(data.to_vec());
-        let cipher = cipher(password, salt);
-        let opened = cipher.decrypt_in_place_detached(nonce, purpose.domain(), &mut data[..], tag);
-        opened.ok().map(|()| data)
-    };
-    let opened = open(password).or_else(|| open(&with_byte_order_mark(password)));
-    opened.ok_or(DecryptError::Password)
+    decrypt_with(password)
+        .or_else(|| decrypt_with(&with_byte_order_mark(password)))
+        .ok_or(DecryptError::Password)
 }
 
-/// Returns a password as releases up to c010081 read it from a file with a byte order mark. What they encrypted must still open.
+/// Returns the password with a leading byte order mark.
+///
+/// Releases up to c010081 took the byte order mark of a password file for part of the password.
+/// Data that they encrypted must remain readable.
 pub fn with_byte_order_mark(password: &str) -> Zeroizing<String> {
     Zeroizing::new(["\u{feff}", password].concat())
 }

@@ -1,9 +1,9 @@
-//! Errors as text.
+//! Formats an error together with its causes.
 
 use std::error::Error;
 
-/// Returns an error and its causes in one line. A cause that the text contains already is left out: many errors
-/// include their cause in their own message.
+/// Returns an error and its causes in one line. Leaves out a cause that the text already contains,
+/// because many errors include their cause in their own message.
 pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_named_once() {
+    fn a_cause_appears_once_whether_or_not_the_error_message_includes_it() {
         let cause = std::fmt::Error.to_string();
         let words = format!("cannot open it: {cause}");
         for fault in [

@@ -1,7 +1,8 @@
-//! Evidence of equivocation: a validator signed two conflicting messages for one place of the protocol.
+//! Evidence of equivocation: a validator signed two conflicting messages for the same step of the
+//! same round.
 //!
-//! An honest validator never does, whatever it receives and however often it restarts. So the two signatures are a
-//! proof for everybody, and nobody has to trust the node that shows them.
+//! An honest validator never does so, whatever it receives and however often it restarts. So anyone
+//! can verify the evidence, without trusting the node that presents it.
 
 use std::fmt;
 
@@ -59,24 +60,25 @@ impl Evidence {
         }
     }
 
-    /// Returns whether both messages are the validator's, for one place of the protocol, and differ.
+    /// Returns whether the two messages differ, and one validator signed both for the same step of
+    /// the same round.
     pub fn verify(&self, chain: &ChainRef) -> bool {
         match self {
             Self::Votes { first, second } => {
-                let (one, other) = (&first.vote, &second.vote);
-                one != other
-                    && (one.validator, one.position()) == (other.validator, other.position())
-                    && first.verify(chain)
-                    && second.verify(chain)
+                let is_same_voter = first.vote.validator == second.vote.validator;
+                let is_same_step = first.vote.position() == second.vote.position();
+                let are_conflicting = is_same_voter && is_same_step && first.vote != second.vote;
+                are_conflicting && first.verify(chain) && second.verify(chain)
             }
             Self::Proposals { first, second } => {
-                let (one, other) = (&first.proposal, &second.proposal);
-                one != other
-                    && one.proposer == other.proposer
-                    && (one.epoch, one.height, one.round)
-                        == (other.epoch, other.height, other.round)
-                    && first.verify(chain)
-                    && second.verify(chain)
+                let one = &first.proposal;
+                let other = &second.proposal;
+                let is_same_round = one.epoch == other.epoch
+                    && one.height == other.height
+                    && one.round == other.round;
+                let are_conflicting =
+                    one.proposer == other.proposer && is_same_round && one != other;
+                are_conflicting && first.verify(chain) && second.verify(chain)
             }
         }
     }
@@ -89,7 +91,8 @@ impl fmt::Display for Evidence {
             Self::Votes { .. } => "precommits",
             Self::Proposals { .. } => "proposals",
         };
-        let (height, round) = (self.height(), self.round());
+        let height = self.height();
+        let round = self.round();
         write!(
             f,
             "it signed two different {what} at height {height}, round {round}"
@@ -147,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn two_votes_prove_something_only_in_one_place() {
+    fn two_votes_prove_equivocation_only_if_they_differ_in_the_same_round_and_step() {
         type Change = fn(&mut Vote);
         let table: [(&str, Change, bool); 8] = [
             ("the same vote", |_| {}, false),
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn two_proposals_prove_something_only_in_one_round() {
+    fn two_proposals_prove_equivocation_only_if_they_differ_in_the_same_round() {
         type Change = fn(&mut Proposal);
         let table: [(&str, Change, bool); 4] = [
             ("the same proposal", |_| {}, false),

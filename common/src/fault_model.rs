@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 
 use crate::quorum::QuorumRule;
 
-/// The faults that a recovery tolerates. A registry applies its `RECOVERY_TRUST`; validators enforce the model in a
-/// [`Charter`](crate::owners::Charter).
+/// The faults that a recovery tolerates. A registry applies the model in its `RECOVERY_TRUST`
+/// setting. Validators enforce the model in the owners' [`Charter`](crate::owners::Charter).
 #[derive(
     Clone,
     Copy,
@@ -25,7 +25,7 @@ use crate::quorum::QuorumRule;
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
 pub enum FaultModel {
-    /// Survivors stop and come back, but do not lie.
+    /// Survivors may crash and restart, but do not lie.
     #[default]
     Crash,
     /// As many survivors may lie as the chain tolerates.
@@ -44,13 +44,16 @@ impl FaultModel {
         }
     }
 
-    /// Returns the survivors that an honest registry needs: they share an honest validator with every quorum.
+    /// Returns how many survivors an honest registry requires: enough to share an honest validator
+    /// with every quorum.
     pub fn survivors(self, rule: QuorumRule, n: usize) -> usize {
         n + 1 - rule.quorum(n) + self.liars(rule, n)
     }
 
-    /// Returns the survivors that validators demand. Under `byzantine` any two such groups also share an honest validator, or a
-    /// registry could recover each side of a partition.
+    /// Returns how many survivors the validators require, since they may not trust the registry.
+    ///
+    /// Under `byzantine`, any two groups of that size must also share an honest validator.
+    /// Otherwise a registry could recover both sides of a partition.
     pub fn enforced_survivors(self, rule: QuorumRule, n: usize) -> usize {
         let survivors = self.survivors(rule, n);
         match self {
@@ -61,7 +64,8 @@ impl FaultModel {
 
     /// Returns a warning if validators that enforce `byzantine` need a whole quorum of survivors.
     pub fn warning(self, rule: QuorumRule, n: usize) -> Option<String> {
-        let (needed, quorum) = (self.enforced_survivors(rule, n), rule.quorum(n));
+        let needed = self.enforced_survivors(rule, n);
+        let quorum = rule.quorum(n);
         (self == Self::Byzantine && needed >= quorum).then(|| {
             format!(
                 "under the byzantine fault model, {n} validators never recover automatically: a recovery needs {needed} \

@@ -1,8 +1,8 @@
-//! Forks of Ethereum that a chain activates at a height, by a record.
+//! Hard forks of Ethereum that a running chain activates at a height.
 //!
-//! The genesis names the forks that a chain begins with, and perhaps the time of the next one. Later ones are activated by
-//! a planned record with a [`ForkChange`], which a block carries like any other. The [`ForkSchedule`] follows from the
-//! blocks alone.
+//! The genesis names the forks that a chain starts with, and perhaps the time of the next one. A
+//! later fork is activated by an epoch record with a [`ForkChange`], which a block carries like any
+//! other planned record. The [`ForkSchedule`] is derived from the blocks alone.
 
 use std::{fmt, str::FromStr};
 
@@ -13,10 +13,11 @@ use crate::{genesis::GenesisDocument, ids::Height};
 
 /// Names of the forks that this program knows, from [`Fork::PRAGUE`] on.
 const NAMES: [&str; 2] = ["prague", "osaka"];
-/// What the name of any other fork begins with.
-const UNNAMED: &str = "fork-";
+/// Prefix for a fork that this program knows only by its number, as in `fork-3`.
+const UNKNOWN_FORK_PREFIX: &str = "fork-";
 
-/// A fork of Ethereum, by its place among those that chains of this program can follow. Later releases know more of them.
+/// A hard fork of Ethereum, numbered in order of activation from Prague as 1. Later releases know
+/// higher numbers.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -25,23 +26,29 @@ pub struct Fork(pub u64);
 impl Fork {
     /// The fork of every chain from block 0 on.
     pub const PRAGUE: Self = Self(1);
-    /// The fork after it.
+    /// The fork that follows Prague.
     pub const OSAKA: Self = Self(2);
     /// The newest fork that this program knows.
     pub const NEWEST: Self = Self::OSAKA;
 
-    /// Returns the newest fork that a genesis document names, whatever its time. Release 0.1 ignored fork fields.
+    /// Returns the newest fork that a genesis document names, whatever its activation time.
     pub fn of_genesis(document: &GenesisDocument) -> Self {
-        let osaka = document.value().pointer("/config/osakaTime");
-        match osaka {
-            Some(time) if !time.is_null() && !document.is_legacy() => Self::OSAKA,
-            _ => Self::PRAGUE,
+        let names_osaka = document
+            .value()
+            .pointer("/config/osakaTime")
+            .is_some_and(|time| !time.is_null());
+
+        // Release 0.1 ignored the fork fields, so they have no effect on the chains it started.
+        if names_osaka && !document.is_legacy() {
+            Self::OSAKA
+        } else {
+            Self::PRAGUE
         }
     }
 
     fn name(self) -> Option<&'static str> {
-        let place = usize::try_from(self.0.checked_sub(1)?).ok()?;
-        NAMES.get(place).copied()
+        let index = usize::try_from(self.0.checked_sub(1)?).ok()?;
+        NAMES.get(index).copied()
     }
 }
 
@@ -55,12 +62,12 @@ impl fmt::Display for Fork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name() {
             Some(name) => f.write_str(name),
-            None => write!(f, "{UNNAMED}{}", self.0),
+            None => write!(f, "{UNKNOWN_FORK_PREFIX}{}", self.0),
         }
     }
 }
 
-/// The text names no fork.
+/// The error for a text that is not the name of a fork.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown fork {text:?}; this release supports {}", NAMES.join(", "))]
 pub struct NoSuchFork {
@@ -71,11 +78,16 @@ impl FromStr for Fork {
     type Err = NoSuchFork;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = (1..).zip(NAMES).find(|(_, name)| *name == text);
-        let number = known.map(|(number, _)| number);
-        let number = number.or_else(|| text.strip_prefix(UNNAMED)?.parse().ok());
-        let text = text.to_owned();
-        number.map(Self).ok_or(NoSuchFork { text })
+        if let Some((number, _)) = (1..).zip(NAMES).find(|(_, name)| *name == text) {
+            return Ok(Self(number));
+        }
+
+        text.strip_prefix(UNKNOWN_FORK_PREFIX)
+            .and_then(|digits| digits.parse().ok())
+            .map(Self)
+            .ok_or_else(|| NoSuchFork {
+                text: text.to_owned(),
+            })
     }
 }
 
@@ -103,7 +115,7 @@ impl utoipa::PartialSchema for Fork {
 
 impl utoipa::ToSchema for Fork {}
 
-/// A fork, and the first block that follows it.
+/// A fork, and the height from which its rules apply.
 #[derive(
     Clone,
     Copy,
@@ -119,7 +131,7 @@ impl utoipa::ToSchema for Fork {}
 pub struct ForkActivation {
     /// The fork.
     pub fork: Fork,
-    /// Height of the first block that follows it.
+    /// Height of the first block under the rules of the fork.
     pub height: Height,
 }
 
@@ -146,12 +158,12 @@ impl fmt::Display for ForkActivation {
 pub enum ForkChange {
     /// Activates a fork.
     Activate(ForkActivation),
-    /// Cancels the activation that is still to come.
+    /// Cancels the pending activation.
     Cancel,
 }
 
 impl ForkChange {
-    /// Returns the fork that a node must know to follow the change; `None` when every node can.
+    /// Returns the fork that a node must support to apply the change; `None` for a cancellation.
     pub fn fork(&self) -> Option<Fork> {
         match self {
             Self::Activate(activation) => Some(activation.fork),
@@ -169,11 +181,11 @@ impl fmt::Display for ForkChange {
     }
 }
 
-/// Why a block cannot change the forks of its chain like this.
+/// Why a block may not carry a change of the forks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum ForkChangeFault {
-    /// The chain follows the fork, or a later one.
+    /// The chain already has this fork, or a later one.
     #[error(
         "{in_force} is already active by the genesis or a record, and {fork} is not a later fork"
     )]
@@ -183,13 +195,13 @@ pub enum ForkChangeFault {
         /// The newest fork of the chain.
         in_force: Fork,
     },
-    /// Another activation is still to come.
+    /// Another activation is still pending.
     #[error("the activation of {0} is still pending; cancel it first")]
     Scheduled(ForkActivation),
-    /// The height is not above that of the block that carries the record.
+    /// The activation height is not above that of the block that carries the record.
     #[error("height {0} has passed")]
     Passed(Height),
-    /// No activation is still to come.
+    /// There is no pending activation to cancel.
     #[error("no activation is pending")]
     NothingScheduled,
 }
@@ -197,15 +209,15 @@ pub enum ForkChangeFault {
 /// The forks that records have activated on a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct ForkSchedule {
-    /// The fork that the chain follows.
+    /// The fork that applies below the height of `next`, or at every height if it is absent.
     pub in_force: Fork,
-    /// The activation that is still to come, or came last.
+    /// The activation that was scheduled last. Its height may already have been reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<ForkActivation>,
 }
 
 impl ForkSchedule {
-    /// Returns the fork that the block at a height follows.
+    /// Returns the fork whose rules apply to the block at a height.
     pub fn at(&self, height: Height) -> Fork {
         match self.next {
             Some(next) if next.height <= height => next.fork,
@@ -213,23 +225,24 @@ impl ForkSchedule {
         }
     }
 
-    /// Returns the newest fork that a node must know to follow the chain for good.
+    /// Returns the newest fork in the schedule, which a node must support to keep following the
+    /// chain.
     pub fn newest(&self) -> Fork {
         self.next.map_or(self.in_force, |next| next.fork)
     }
 
-    /// Returns the schedule as it stands for the block at a height: an activation that has come is in force. `other` is a
-    /// fork that the chain follows by its genesis.
+    /// Returns the schedule as of a height: a fork activated at or below it moves to `in_force`.
+    /// `genesis_fork` is a fork that the genesis has activated, and counts as in force too.
     #[must_use]
-    pub fn seen_from(&self, height: Height, other: Fork) -> Self {
+    pub fn seen_from(&self, height: Height, genesis_fork: Fork) -> Self {
         Self {
-            in_force: self.at(height).max(other),
+            in_force: self.at(height).max(genesis_fork),
             next: self.next.filter(|next| next.height > height),
         }
     }
 
-    /// Returns the schedule above the block at `height`, which carries a change. `of_genesis` is the newest fork that the
-    /// genesis names: a fork is activated either by time or by a record.
+    /// Checks a change that the block at `height` carries, and returns the schedule for the blocks
+    /// above that one. `genesis_fork` is the newest fork that the genesis names.
     ///
     /// # Errors
     /// When no block at this height may carry the change.
@@ -237,27 +250,40 @@ impl ForkSchedule {
         &self,
         change: ForkChange,
         height: Height,
-        of_genesis: Fork,
+        genesis_fork: Fork,
     ) -> Result<Self, ForkChangeFault> {
-        let Self { in_force, next } = self.seen_from(height, Fork::PRAGUE);
-        let next = match (change, next) {
-            (ForkChange::Cancel, Some(_)) => None,
-            (ForkChange::Cancel, None) => return Err(ForkChangeFault::NothingScheduled),
-            (ForkChange::Activate(_), Some(next)) => {
-                return Err(ForkChangeFault::Scheduled(next));
+        // The result must list only forks that records activated. Prague, the oldest fork, stands
+        // in for `genesis_fork` here, so that it does not raise `in_force`.
+        let current = self.seen_from(height, Fork::PRAGUE);
+
+        let next = match change {
+            ForkChange::Cancel => {
+                if current.next.is_none() {
+                    return Err(ForkChangeFault::NothingScheduled);
+                }
+                None
             }
-            (ForkChange::Activate(ForkActivation { fork, .. }), None)
-                if fork <= in_force.max(of_genesis) =>
-            {
-                let in_force = in_force.max(of_genesis);
-                return Err(ForkChangeFault::InForce { fork, in_force });
+            ForkChange::Activate(activation) => {
+                if let Some(pending) = current.next {
+                    return Err(ForkChangeFault::Scheduled(pending));
+                }
+
+                // A fork is activated either by a time in the genesis or by a record, never both.
+                let newest_fork = current.in_force.max(genesis_fork);
+                if activation.fork <= newest_fork {
+                    return Err(ForkChangeFault::InForce {
+                        fork: activation.fork,
+                        in_force: newest_fork,
+                    });
+                }
+
+                if activation.height <= height {
+                    return Err(ForkChangeFault::Passed(activation.height));
+                }
+                Some(activation)
             }
-            (ForkChange::Activate(activation), None) if activation.height <= height => {
-                return Err(ForkChangeFault::Passed(activation.height));
-            }
-            (ForkChange::Activate(activation), None) => Some(activation),
         };
-        Ok(Self { in_force, next })
+        Ok(Self { next, ..current })
     }
 }
 

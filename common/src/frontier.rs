@@ -1,7 +1,12 @@
-//! The frontier: the highest position that a witness proves the chain to have reached (decision 71).
+//! The frontier: the highest position that the chain is proven to have reached (decision 71).
 //!
-//! A disk that was set back looks sound, so only a comparison exposes it. Validators, recoveries, the gateway's node list, the
-//! archiver and `restore` all compare through [`Frontier::compare`].
+//! A disk that was reverted to a snapshot looks intact, so only a comparison with the frontier
+//! exposes it. Validators, recoveries, the gateway's node list, the archiver and `restore` all use
+//! [`Frontier::compare`] for that.
+//!
+//! A *copy* is one holder's version of the chain, such as a node's disk or an archive. A
+//! [*timeline*](crate::timelines) is a branch of the chain, which starts where data loss was
+//! accepted.
 
 #[cfg(test)]
 mod tests;
@@ -13,35 +18,36 @@ use utoipa::ToSchema;
 
 use crate::{CommitCertificate, Epoch, Hash, Height, SignedRecord};
 
-/// How far a chain, or one copy of it, has come.
+/// The position that a chain, or one copy of it, has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Frontier {
-    /// The last epoch that began with an accepted loss, or 0; absent if it is not known.
+    /// The timeline: the last epoch that began with accepted data loss, or 0 if none did. Absent if
+    /// it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<Epoch>,
     /// The newest epoch that has started.
     pub epoch: Epoch,
-    /// The last block.
+    /// Height of the last block.
     pub height: Height,
-    /// Its hash; absent if it is not known.
+    /// Hash of the last block; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash: Option<Hash>,
 }
 
-/// Where a copy of the chain stands against the frontier.
+/// What a copy of the chain lacks, compared with the frontier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gap {
-    /// It has reached the frontier, or an accepted loss has given the frontier up.
+    /// The copy has reached the frontier, or accepted data loss has superseded the frontier.
     None,
-    /// It lacks the last block only, and may hold that as a lock.
+    /// The copy lacks only the last block, which its node may hold as a lock.
     LastBlock,
-    /// It lacks several blocks of its epoch.
+    /// The copy lacks several blocks of its epoch.
     Blocks,
-    /// Its epoch has ended.
+    /// The copy is in an epoch that has ended.
     Epoch,
-    /// Its timeline was given up.
+    /// The copy is on a timeline that was abandoned.
     Timeline,
-    /// It contradicts the frontier.
+    /// The copy contradicts the frontier.
     Fork,
 }
 
@@ -74,28 +80,35 @@ impl Frontier {
         }
     }
 
-    /// Compares a copy with this frontier. Timeline and epoch rank before the height, since an accepted loss continues from a lower
-    /// block.
+    /// Compares a copy with this frontier. The timeline and the epoch take precedence over the
+    /// height, because a chain continues from a lower block after accepted data loss.
     pub fn compare(&self, copy: &Self) -> Gap {
-        let timelines = self
-            .timeline
-            .zip(copy.timeline)
-            .map(|(own, other)| own.cmp(&other));
-        let differs = self.height == copy.height
-            && self
-                .hash
-                .zip(copy.hash)
-                .is_some_and(|(own, other)| own != other);
-        match (timelines, self.epoch.cmp(&copy.epoch)) {
-            (Some(Ordering::Greater), _) => Gap::Timeline,
-            (Some(Ordering::Less), _) => Gap::None,
-            (Some(_), _) | (_, Ordering::Equal) if differs => Gap::Fork,
-            // Within a timeline, a later epoch continues from every block of the earlier ones.
-            (Some(_), Ordering::Less) if copy.height < self.height => Gap::Fork,
-            (Some(_), Ordering::Greater) if copy.height > self.height => Gap::Fork,
-            (_, Ordering::Less) => Gap::None,
-            (_, Ordering::Greater) => Gap::Epoch,
-            (_, Ordering::Equal) => match self.height.0.saturating_sub(copy.height.0) {
+        // If either timeline is unknown, the two cannot be taken to be the same.
+        let is_same_timeline = match self.timeline.zip(copy.timeline) {
+            Some((own, other)) if own > other => return Gap::Timeline,
+            Some((own, other)) if own < other => return Gap::None,
+            Some(_) => true,
+            None => false,
+        };
+
+        // A timeline, and so also an epoch, has only one block at each height.
+        let hashes_differ = self
+            .hash
+            .zip(copy.hash)
+            .is_some_and(|(own, other)| own != other);
+        let has_other_block = self.height == copy.height && hashes_differ;
+        if has_other_block && (is_same_timeline || self.epoch == copy.epoch) {
+            return Gap::Fork;
+        }
+
+        match copy.epoch.cmp(&self.epoch) {
+            // Within a timeline, a later epoch includes every block of the earlier ones. So the
+            // later epoch cannot be at the lower height.
+            Ordering::Greater if is_same_timeline && copy.height < self.height => Gap::Fork,
+            Ordering::Less if is_same_timeline && copy.height > self.height => Gap::Fork,
+            Ordering::Greater => Gap::None,
+            Ordering::Less => Gap::Epoch,
+            Ordering::Equal => match self.height.0.saturating_sub(copy.height.0) {
                 0 => Gap::None,
                 1 => Gap::LastBlock,
                 _ => Gap::Blocks,
@@ -103,7 +116,7 @@ impl Frontier {
         }
     }
 
-    /// Whether a copy lacks something that this frontier has.
+    /// Returns whether a copy is behind this frontier. A copy that contradicts it is not behind.
     pub fn is_beyond(&self, copy: &Self) -> bool {
         !matches!(self.compare(copy), Gap::None | Gap::Fork)
     }
@@ -115,8 +128,8 @@ impl From<&CommitCertificate> for Frontier {
     }
 }
 
-/// Proofs of the frontier for one node, unverified. A node can verify only what the validators of its own epoch have signed, so it
-/// gets a proof for each epoch that it has yet to pass.
+/// Unverified proofs of the frontier for one node. A node can verify only what the validators of
+/// its own epoch have signed, so it gets a proof for each epoch that it has yet to pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FrontierProofs {
     /// The highest known certificates of those epochs.
@@ -128,15 +141,17 @@ pub struct FrontierProofs {
 }
 
 impl FrontierProofs {
-    /// Most certificates, and most records, that a node examines from one answer. It gets later ones as it syncs.
+    /// Limit on the certificates, and on the records, that a node examines from one answer. The
+    /// node receives later ones as it syncs.
     pub const MAX: usize = 32;
 
-    /// Whether there are none.
+    /// Returns whether there are no proofs.
     pub fn is_empty(&self) -> bool {
         self.certificates.is_empty() && self.records.is_empty()
     }
 
-    /// Adds the highest certificate, which answers carry in a field of its own, and applies [`Self::MAX`].
+    /// Truncates both lists to [`Self::MAX`], and then adds the highest certificate, which the
+    /// registry's answers carry in a separate field.
     #[must_use]
     pub fn with_highest(mut self, highest: Option<Box<CommitCertificate>>) -> Self {
         self.certificates.truncate(Self::MAX);

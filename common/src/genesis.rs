@@ -1,14 +1,19 @@
-//! The genesis document: geth's genesis JSON with an `axolotl` object.
+//! The genesis document: geth's genesis JSON with an additional `axolotl` object. The ledger
+//! interprets geth's part of the document, and this module interprets the `axolotl` object.
 //!
-//! The document is hashed in canonical form (object keys sorted, no white space), so that its hash
-//! does not depend on how a tool prints it. The header of block 0 carries the hash as `extraData`,
-//! which makes the hash of block 0 commit to the validators as well. The ledger interprets geth's part of the
-//! document; this module interprets the `axolotl` object.
+//! The document is hashed in *canonical form* (object keys sorted, no white space), so that its
+//! hash does not depend on how a tool prints it. The header of block 0 carries the hash as
+//! `extraData`, which makes the hash of block 0 commit to the validators as well.
+//!
+//! Several timing rules concern the *veto*. In a recovery a validator *seals* its epoch: it
+//! promises never to vote in that epoch again. The veto is the time after a block in which it
+//! refuses to seal, because the chain may still be alive. On a healthy chain, either blocks or
+//! heartbeats between the validators must renew the veto before it expires.
 
 mod excerpt;
 mod template;
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{num::NonZeroU64, ops::RangeInclusive, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,16 +37,17 @@ use crate::{
     quorum::QuorumRule,
 };
 
-/// Why a document is not a genesis.
+/// Why a document is not a valid genesis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GenesisError {
-    /// Not JSON.
+    /// The text is not JSON.
     #[error("the genesis is not JSON: {detail}")]
     NotJson {
         /// The parser's explanation, for people.
         detail: String,
     },
-    /// A number that readers may round differently, so that the hash would depend on how the document was passed on.
+    /// A number has a fraction, an exponent or more than 64 bits. Parsers may round such a number
+    /// differently, so the hash would depend on the tools that the document passed through.
     #[error(
         "the genesis contains the number {number}, which has no canonical form: write it as a string"
     )]
@@ -59,13 +65,13 @@ pub enum GenesisError {
     },
 }
 
-/// Fault of a field of a genesis.
+/// What is wrong with one field of a genesis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldFault {
     /// The field is missing.
     #[error("missing")]
     Missing,
-    /// The field has another type, or has an unknown field of its own.
+    /// The field has the wrong type, or is an object that contains an unknown field.
     #[error("{detail}")]
     Unreadable {
         /// The parser's explanation, for people.
@@ -79,71 +85,74 @@ pub enum FieldFault {
         /// Highest value allowed.
         max: u64,
     },
-    /// Too few or too many validators.
+    /// There are too few or too many validators.
     #[error("{0} validators, expected 1 to {MAX_MEMBERS}")]
     Validators(usize),
-    /// Two validators share their id, key or volume.
+    /// This validator has the same id, key or volume as another one.
     #[error("{0} shares its id, key or volume")]
     Shared(NodeId),
-    /// A time is 0 that must not be.
+    /// A timeout or interval that must be positive is 0.
     #[error("no time but roundDeltaMs, minBlockIntervalMs and batchTimeoutMs may be 0")]
     ZeroTime,
-    /// Blocks are too rare to keep the veto up, and heartbeats cannot take their place.
+    /// Empty blocks are too rare to renew the veto, and heartbeats cannot renew it instead.
     #[error(
         "{interval_ms} is above a third of sealVetoMs ({seal_veto_ms}), which is allowed only up to {MAX_IDLE_INTERVAL_MS} \
          and with a sealVetoMs of at least {MIN_VETO_MS}; lower the interval or raise sealVetoMs"
     )]
     EmptyBlockInterval {
-        /// The interval.
+        /// The interval between empty blocks.
         interval_ms: u64,
         /// A block that is younger than this prevents a seal.
         seal_veto_ms: u64,
     },
-    /// A single late heartbeat would end the veto.
+    /// The exit veto is so short that a single late heartbeat would end it.
     #[error("must be at least {MIN_VETO_MS}; write null to always wait for sealVetoMs")]
     ShortExitVeto,
-    /// Empty blocks would come more often than other blocks may.
+    /// The pause between blocks under load is longer than the interval between empty blocks.
     #[error("{interval_ms} is above emptyBlockIntervalMs ({empty_ms})")]
     MinBlockInterval {
-        /// The interval.
+        /// The pause between blocks under load.
         interval_ms: u64,
-        /// The interval of empty blocks.
+        /// The interval between empty blocks.
         empty_ms: u64,
     },
     /// The offline keys are not usable.
     #[error(transparent)]
     OfflineKeys(#[from] OfflineKeysFault),
-    /// The owners do not fit the validators.
+    /// The owners are invalid, or do not match the validators.
     #[error(transparent)]
     Owners(#[from] OwnerFault),
-    /// Nobody could stop a change in that time.
+    /// A change delay is set, but there are no offline keys that could stop a change during it.
     #[error("needs offlineKeys: without them nobody could stop a change meanwhile")]
     DelayWithoutKeys,
-    /// A template names what the registry adds to it.
+    /// A template contains a field that the registry fills in.
     #[error("the registry adds this field; leave it out of a template")]
     AddedByRegistry,
-    /// The hash of a large genesis is continued from that of its accounts.
+    /// Another field sorts before `alloc`. To hash a large genesis, SHA-256 resumes from its state
+    /// after the accounts, so the accounts must come first.
     #[error("must be the first field in alphabetical order; remove the unknown ones before it")]
     NotFirst,
     /// The value must be above 0.
     #[error("must be above 0")]
     Zero,
-    /// The logs of one transaction might not fit.
+    /// `maxLogBytes` is so low that the logs of a single transaction might not fit into a block.
     #[error("{0} is less than the {MIN_MAX_LOG_BYTES} bytes that one transaction can log")]
     LogBytes(u64),
 }
 
-/// Timing parameters of a chain, milliseconds. All nodes need the same values, so they are in the genesis.
+/// Timing parameters of a chain, in milliseconds. They are in the genesis because all nodes need
+/// the same values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Timing {
     /// Interval at which an idle chain makes an empty block.
     pub empty_block_interval_ms: u64,
-    /// Minimum time between the starts of two blocks: fewer and larger blocks under load. At 0 a block starts as soon
-    /// as there are transactions; a busy proposer lets them gather for up to a tenth of the propose timeout.
+    /// Minimum time between the starts of two blocks. A higher value gives fewer and larger blocks
+    /// under load. At 0 a block starts as soon as there are transactions, except that a busy
+    /// proposer gathers them for up to a tenth of the propose timeout.
     pub min_block_interval_ms: u64,
-    /// Pause after a block at light load; the leader shortens it as the load grows. Without effect where
-    /// `minBlockIntervalMs` is above 0. Release c010081 refuses a genesis with this field.
+    /// Pause after a block at light load; the leader shortens it as the load grows. It has no
+    /// effect if `minBlockIntervalMs` is above 0. Release 0.2 refuses a genesis with this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_timeout_ms: Option<u64>,
     /// Timeout for the proposal in round 0.
@@ -158,22 +167,24 @@ pub struct Timing {
     pub max_timeout_ms: u64,
     /// Interval at which the votes of an unfinished round are sent again.
     pub rebroadcast_ms: u64,
-    /// A node refuses to seal its epoch for this long after the last block that votes decided, and after the last heartbeats
-    /// of a quorum.
+    /// Length of the veto: a node refuses to seal its epoch for this long after the last block that
+    /// votes decided, and after the last heartbeats of a quorum.
     pub seal_veto_ms: u64,
-    /// The shorter veto that applies where validators have seen so many others exit that no quorum is left. Without it the
-    /// full veto always applies. Release c010081 refuses a genesis with this field.
+    /// A shorter veto, which applies once validators have seen so many others exit that no quorum
+    /// is left. If absent, the full veto always applies. Release 0.2 refuses a genesis with this
+    /// field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_veto_ms: Option<u64>,
 }
 
-/// Shortest veto that heartbeats between validators can keep up: they come once a second.
+/// Shortest veto that heartbeats between validators, sent once a second, can keep renewing.
 pub const MIN_VETO_MS: u64 = 3_000;
 /// `exitVetoMs` of a new chain.
 pub const DEFAULT_EXIT_VETO_MS: u64 = MIN_VETO_MS;
-/// Longest interval between empty blocks that needs no longer veto.
+/// Longest interval between empty blocks on a chain that relies on heartbeats to renew the veto.
 pub const MAX_IDLE_INTERVAL_MS: u64 = 60_000;
-/// Shortest delay of a block that counts as a halt: longer than a round that waits for a heavy transaction, and the next one.
+/// Shortest delay of a block that counts as a halt. It exceeds a round that waits for a heavy
+/// transaction, plus the round after it.
 pub const MIN_HALT_MS: u64 = 12_000;
 
 impl Timing {
@@ -185,30 +196,32 @@ impl Timing {
         }
     }
 
-    /// Returns the time without a block after which a chain with this idle interval is halted: that interval, and five of the
-    /// longest timeouts, or [`MIN_HALT_MS`].
+    /// Returns the time without a block after which the chain counts as halted: the interval
+    /// between empty blocks, plus five times the longest timeout but at least [`MIN_HALT_MS`].
     pub fn halted_after(&self, empty_block_interval_ms: u64) -> Duration {
-        Duration::from_millis(
-            empty_block_interval_ms
-                .saturating_add(self.max_timeout_ms.saturating_mul(5).max(MIN_HALT_MS)),
-        )
+        let tolerated_delay_ms = self.max_timeout_ms.saturating_mul(5).max(MIN_HALT_MS);
+        Duration::from_millis(empty_block_interval_ms.saturating_add(tolerated_delay_ms))
     }
 
-    /// Returns whether validators exchange heartbeats between blocks. Earlier releases refuse every genesis for which they do.
+    /// Returns whether validators exchange heartbeats between blocks. Releases without heartbeats
+    /// refuse every genesis for which this is true.
     pub fn has_heartbeats(&self) -> bool {
         self.exit_veto_ms.is_some() || self.has_rare_blocks()
     }
 
-    /// Returns the longest interval between empty blocks at which the veto is kept up, by blocks or else by heartbeats.
+    /// Returns the longest interval between empty blocks at which either blocks or heartbeats keep
+    /// renewing the veto.
     pub fn max_empty_block_interval_ms(&self) -> u64 {
-        let by_blocks = self.seal_veto_ms / 3;
-        match self.seal_veto_ms < MIN_VETO_MS {
-            true => by_blocks,
-            false => by_blocks.max(MAX_IDLE_INTERVAL_MS),
+        let max_without_heartbeats_ms = self.seal_veto_ms / 3;
+        let can_heartbeats_renew_veto = self.seal_veto_ms >= MIN_VETO_MS;
+        if can_heartbeats_renew_veto {
+            max_without_heartbeats_ms.max(MAX_IDLE_INTERVAL_MS)
+        } else {
+            max_without_heartbeats_ms
         }
     }
 
-    /// Returns whether empty blocks are too rare to keep the veto up by themselves.
+    /// Returns whether empty blocks are too rare to renew the veto without heartbeats.
     fn has_rare_blocks(&self) -> bool {
         self.empty_block_interval_ms > self.seal_veto_ms / 3
     }
@@ -238,10 +251,10 @@ pub const DEFAULT_LEADER_TERM_BLOCKS: u64 = 1_000;
 pub const DEFAULT_MIN_TERM_BLOCKS: u64 = 100;
 /// Largest encoded block, bytes.
 pub const DEFAULT_MAX_BLOCK_BYTES: u64 = 2 << 20;
-/// Time for which a change of the validators must be known, where the genesis names offline keys: 10 minutes, enough
-/// for a person to look at an alert.
+/// How long validators wait before they vote for a change of the validator set, on a chain with
+/// offline keys: 10 minutes, enough for a person to look at an alert.
 pub const DEFAULT_CHANGE_DELAY_MS: u64 = 600_000;
-/// Longest such time: a week.
+/// Longest change delay that a genesis may set: a week.
 pub const MAX_CHANGE_DELAY_MS: u64 = 7 * 24 * 3_600_000;
 /// Lowest base fee, wei: 1 gwei.
 pub const DEFAULT_BASE_FEE_FLOOR: u64 = 1_000_000_000;
@@ -255,78 +268,85 @@ pub const FEE_MULTIPLE_FIELD: &str = "maxBaseFeeMultiple";
 pub struct AxolotlGenesis {
     /// Validators of epoch 0, in list order, with equal voting power.
     pub validators: Vec<Member>,
-    /// Quorum rule.
+    /// The rule that determines how many validators form a quorum.
     #[serde(default)]
     pub quorum: QuorumRule,
     /// Key that signs epoch records. Without this key the membership is fixed for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority_key: Option<PublicKey>,
-    /// Keys that people hold, above the authority key: they appoint its successor, approve changes of the validators
-    /// at once, and accept losses of data.
+    /// Keys that people hold to oversee the authority key. Their holders appoint its successor,
+    /// approve changes of the validators without delay, and accept data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_keys: Option<OfflineKeys>,
-    /// Owners of the validators' seats. Releases that know no owners refuse a genesis with this field.
+    /// Owners of the validators' seats. Releases without owners refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<Founder>,
-    /// The fault model that validators enforce. With it the owners have a [`Charter`], which earlier releases refuse.
+    /// The fault model that validators enforce. Setting it gives the owners a [`Charter`]. Releases
+    /// without charters refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
-    /// Time for which a change of the validators must be known before they vote for it, milliseconds, unless it only
-    /// replaces silent ones. Without offline keys there is none: nobody could stop the change meanwhile.
+    /// How long validators must have known of a change of the validator set before they vote for
+    /// it, in milliseconds. A change that only replaces silent validators does not wait. Without
+    /// offline keys there is no delay, because nobody could stop the change during it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_delay_ms: Option<u64>,
-    /// Timeouts.
+    /// Timeouts and block intervals.
     #[serde(default)]
     pub timing: Timing,
     /// Number of blocks after which the next validator leads.
     #[serde(default = "default_leader_term_blocks")]
     pub leader_term_blocks: u64,
-    /// Number of blocks of a term after which its leader may name a successor. Terms then begin with each validator in
-    /// turn. On chains of earlier releases, which have none, no leader names another.
+    /// Number of blocks of a term after which its leader may name a successor. If set, terms start
+    /// with each validator in turn. If absent, as on chains of earlier releases, no leader names a
+    /// successor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_term_blocks: Option<u64>,
     /// Largest encoded block, bytes.
     #[serde(default = "default_max_block_bytes")]
     pub max_block_bytes: u64,
-    /// Most bytes of logs in a block: 20 for each log, 32 for each topic, and its data. Chains of earlier
-    /// releases have none, and only gas bounds their logs.
+    /// Limit on the bytes of logs in a block. A log counts 20 bytes, 32 for each topic, and its
+    /// data. If absent, as on chains of earlier releases, only gas limits the logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_log_bytes: Option<u64>,
-    /// Lowest base fee, wei. At 0 the chain is gas-free: the base fee is 0 in every block, however full.
+    /// Lowest base fee, wei. At 0 gas is free: the base fee is 0 in every block, however full.
     #[serde(default = "default_base_fee_floor")]
     pub base_fee_floor: u64,
-    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. Without one, EIP-1559 has no upper bound.
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. If absent, the base fee of
+    /// EIP-1559 has no upper bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub max_base_fee_multiple: Option<NonZeroU64>,
-    /// Whether a transaction may lack a chain id (EIP-155), as those by which tools deploy contracts at the same address
-    /// on each chain. Such a transaction of another chain is valid here as well.
+    /// Whether a transaction may lack a chain id (EIP-155). Tools use such transactions to deploy a
+    /// contract at the same address on every chain. They can be replayed here from other chains.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unprotected_transactions: bool,
-    /// Whether senders and deployers need a role, which a contract in `alloc` holds.
+    /// Whether senders and deployers need a role. A contract in `alloc` stores the roles.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub permissions: bool,
-    /// Whether the authority signs the short form of records and directives. Releases before 0.6 refuse a genesis with this field.
+    /// Whether the authority signs the short form of records and directives. Releases before 0.6
+    /// refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub short_signatures: bool,
-    /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain depends on it. Releases before
-    /// 0.6 refuse a genesis with this field.
+    /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain
+    /// depends on it. Releases before 0.6 refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compact_storage: bool,
-    /// Largest contract that can be deployed, bytes; init code may be twice as long. By default 24,576 (EIP-170).
+    /// Largest contract that can be deployed, bytes; init code may be twice as long. By default
+    /// 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_code_bytes: Option<u64>,
     /// Largest encoded transaction, bytes. By default 131,072.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_transaction_bytes: Option<u64>,
-    /// The `miner` of every block: receives base fees, tips and the reward. Without one, base fees are burned.
+    /// The `miner` of every block, which receives base fees, tips and the reward. If absent, base
+    /// fees are burned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fee_recipient: Option<AccountAddress>,
     /// Ether that each block creates for its `miner`, wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub block_reward: Option<Wei>,
-    /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise. No rule of the chain
-    /// depends on it. Release c010081 refuses a genesis with this field.
+    /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise.
+    /// No rule of the chain depends on it. Release 0.2 refuses a genesis with this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub development: bool,
 }
@@ -343,41 +363,47 @@ fn default_base_fee_floor() -> u64 {
     DEFAULT_BASE_FEE_FLOOR
 }
 
-/// Checks that every number of a document, or of a part of it, has one form only.
+/// Checks that every number in a document, or in a part of one, has a canonical form.
 ///
 /// # Errors
 /// When a number has a fraction, an exponent or more than 64 bits.
 pub fn check_numbers(value: &Value) -> Result<(), GenesisError> {
-    match rounded_number(value) {
+    match find_float(value) {
         None => Ok(()),
-        Some(number) => {
-            let number = number.to_string();
-            Err(GenesisError::Number { number })
-        }
+        Some(number) => Err(GenesisError::Number {
+            number: number.to_string(),
+        }),
     }
 }
 
-/// Returns a number with a fraction, an exponent or more than 64 bits, if there is one. The parser bounds the depth.
-fn rounded_number(value: &Value) -> Option<&serde_json::Number> {
+/// Returns the first number that was parsed as a float: one with a fraction, an exponent or more
+/// than 64 bits. The JSON parser limits nesting, and thereby the depth of this recursion.
+fn find_float(value: &Value) -> Option<&serde_json::Number> {
     match value {
-        Value::Number(number) => Some(number).filter(|number| number.is_f64()),
-        Value::Array(items) => items.iter().find_map(rounded_number),
-        Value::Object(fields) => fields.values().find_map(rounded_number),
+        Value::Number(number) => number.is_f64().then_some(number),
+        Value::Array(items) => items.iter().find_map(find_float),
+        Value::Object(fields) => fields.values().find_map(find_float),
         Value::Null | Value::Bool(_) | Value::String(_) => None,
     }
 }
 
-/// Returns the canonical text of a document after its accounts; `None` when a field comes before them, or is `alloc` itself.
+/// Returns the canonical text that follows the accounts in a genesis, given the document without
+/// its `alloc`. Returns `None` unless `document` has fields and all of them sort after `alloc`.
 pub fn text_after_accounts(document: &Value) -> Option<String> {
-    let mut sorted: Vec<(&String, &Value)> = document.as_object()?.iter().collect();
-    sorted.sort_unstable_by_key(|(field, _)| *field);
-    let is_after = sorted
-        .first()
-        .is_some_and(|(field, _)| field.as_str() > "alloc");
-    let members = sorted
+    let mut fields: Vec<(&String, &Value)> = document.as_object()?.iter().collect();
+    fields.sort_unstable_by_key(|(name, _)| *name);
+
+    let (first_name, _) = fields.first()?;
+    if first_name.as_str() <= "alloc" {
+        return None;
+    }
+
+    let mut text: String = fields
         .into_iter()
-        .map(|(field, value)| format!(",{}:{value}", Value::from(field.as_str())));
-    is_after.then(|| members.chain(["}".to_owned()]).collect())
+        .map(|(name, value)| format!(",{}:{value}", Value::from(name.as_str())))
+        .collect();
+    text.push('}');
+    Some(text)
 }
 
 /// A genesis document whose `axolotl` object has been read and checked.
@@ -406,46 +432,38 @@ impl GenesisDocument {
     /// # Errors
     /// When the chain id or the `axolotl` object is missing or wrong.
     pub fn from_value(value: Value) -> Result<Self, GenesisError> {
+        // Release 0.1 accepted any number, and the chains that it started must keep running.
         if !is_legacy(&value["axolotl"]) {
             check_numbers(&value)?;
         }
+
         let hash = Hash::sha256(value.to_string().as_bytes());
         Self::without_alloc(value, hash)
     }
 
-    /// Reads a document whose `alloc` was read before, as a stream, or was dropped. `hash` is that of the whole document.
+    /// Reads a document that may lack its `alloc`, because the accounts were streamed or dropped.
+    /// `hash` is the hash of the whole document, accounts included.
     ///
     /// # Errors
     /// When the chain id or the `axolotl` object is missing or wrong.
     pub fn without_alloc(value: Value, hash: Hash) -> Result<Self, GenesisError> {
-        let field = |field, fault| GenesisError::Field { field, fault };
         let id = value
             .pointer("/config/chainId")
-            .ok_or(field("config.chainId", FieldFault::Missing))?
+            .ok_or(field_error("config.chainId", FieldFault::Missing))?
             .as_u64()
-            .filter(|id| *id > 0 && *id <= MAX_CHAIN_ID)
-            .ok_or(field(
-                "config.chainId",
-                FieldFault::Range {
-                    min: 1,
-                    max: MAX_CHAIN_ID,
-                },
-            ))?;
+            .filter(|id| (1..=MAX_CHAIN_ID).contains(id))
+            .ok_or(range_error("config.chainId", 1..=MAX_CHAIN_ID))?;
+
         let object = value
             .get("axolotl")
-            .ok_or(field("axolotl", FieldFault::Missing))?;
+            .ok_or(field_error("axolotl", FieldFault::Missing))?;
         let axolotl = AxolotlGenesis::deserialize(&without_legacy_fields(object)).map_err(|e| {
             let detail = e.to_string();
-            field("axolotl", FieldFault::Unreadable { detail })
+            field_error("axolotl", FieldFault::Unreadable { detail })
         })?;
         axolotl.check()?;
-        let origin = Origin::of_document(&value).ok_or(field(
-            "number",
-            FieldFault::Range {
-                min: 0,
-                max: MAX_ORIGIN,
-            },
-        ))?;
+
+        let origin = Origin::of_document(&value).ok_or(range_error("number", 0..=MAX_ORIGIN))?;
         let chain = ChainRef {
             id: ChainId(id),
             genesis: hash,
@@ -463,7 +481,7 @@ impl GenesisDocument {
         &self.value
     }
 
-    /// Returns whether the document has its accounts; else they are only in its file.
+    /// Returns whether the document contains its accounts. Otherwise they are only in its file.
     pub fn has_alloc(&self) -> bool {
         self.value.get("alloc").is_some()
     }
@@ -504,10 +522,20 @@ impl GenesisDocument {
     }
 }
 
-/// Returns whether an `axolotl` object has only the fields of release 0.1, which refused all others. Every genesis that a later
-/// release generates has more. A chain that exists with such a genesis is exempt from the checks that 0.1 lacked.
+fn field_error(field: &'static str, fault: FieldFault) -> GenesisError {
+    GenesisError::Field { field, fault }
+}
+
+fn range_error(field: &'static str, allowed: RangeInclusive<u64>) -> GenesisError {
+    let (min, max) = allowed.into_inner();
+    field_error(field, FieldFault::Range { min, max })
+}
+
+/// Returns whether an `axolotl` object has only the fields of release 0.1, which refused all
+/// others. Every genesis that a later release generates has more fields. An existing chain with a
+/// legacy genesis is exempt from the checks that 0.1 lacked.
 pub fn is_legacy(axolotl: &Value) -> bool {
-    const FIELDS: [&str; 8] = [
+    const LEGACY_FIELDS: [&str; 8] = [
         "validators",
         "quorum",
         "authorityKey",
@@ -517,7 +545,7 @@ pub fn is_legacy(axolotl: &Value) -> bool {
         "maxBlockBytes",
         "baseFeeFloor",
     ];
-    const TIMING: [&str; 8] = [
+    const LEGACY_TIMING_FIELDS: [&str; 8] = [
         "emptyBlockIntervalMs",
         "proposeMs",
         "prevoteMs",
@@ -527,21 +555,24 @@ pub fn is_legacy(axolotl: &Value) -> bool {
         "rebroadcastMs",
         "sealVetoMs",
     ];
-    let has_only = |object: &Value, known: &[&str]| {
-        let fields = object.as_object();
-        fields.is_some_and(|fields| fields.keys().all(|name| known.contains(&name.as_str())))
+
+    let has_only = |object: &Value, allowed: &[&str]| {
+        object
+            .as_object()
+            .is_some_and(|fields| fields.keys().all(|name| allowed.contains(&name.as_str())))
     };
-    has_only(axolotl, &FIELDS)
+    has_only(axolotl, &LEGACY_FIELDS)
         && axolotl
             .get("timing")
-            .is_none_or(|timing| has_only(timing, &TIMING))
+            .is_none_or(|timing| has_only(timing, &LEGACY_TIMING_FIELDS))
 }
 
 /// Largest chain id: what a JavaScript wallet can represent.
 pub const MAX_CHAIN_ID: u64 = (1 << 53) - 1;
 
-/// Drops `offlineKey`, which release 6eadb4c accepted and never used. Beside the newer `maxLogBytes` it stays an error, since it
-/// is then a misspelling of `offlineKeys`.
+/// Drops `offlineKey`, which release 0.1 accepted and never used. If that field is an object, or
+/// the genesis has the newer `maxLogBytes`, it is a misspelling of `offlineKeys`. It is then kept,
+/// so that parsing reports it as unknown.
 fn without_legacy_fields(axolotl: &Value) -> Value {
     let mut axolotl = axolotl.clone();
     if let Some(fields) = axolotl.as_object_mut()
@@ -562,141 +593,167 @@ impl AxolotlGenesis {
         }
     }
 
+    /// Returns the checked ownership of epoch 0; `None` if the genesis names no owners.
     fn ownership(&self) -> Result<Option<Ownership>, OwnerFault> {
-        let is_owned = !self.owners.is_empty();
-        let ownership = is_owned.then(|| Founder::ownership(&self.owners, &self.validators));
-        let charter = self.fault_model.map(Charter::from);
-        let ownership = ownership
-            .transpose()?
-            .map(|owned| Ownership { charter, ..owned });
-        ownership
-            .iter()
-            .try_for_each(|owned| owned.check_quorum(self.quorum))?;
-        Ok(ownership)
-    }
-
-    /// Returns the time for which a change of the validators must be known before they vote for it.
-    pub fn change_delay(&self) -> Duration {
-        let delay = self.change_delay_ms.unwrap_or(DEFAULT_CHANGE_DELAY_MS);
-        Duration::from_millis(if self.offline_keys.is_some() {
-            delay
-        } else {
-            0
-        })
-    }
-
-    /// Checks that the values are consistent.
-    fn check(&self) -> Result<(), GenesisError> {
-        let fault = |field, fault| Err(GenesisError::Field { field, fault });
-        if self.validators.is_empty() || self.validators.len() > MAX_MEMBERS {
-            return fault(
-                "axolotl.validators",
-                FieldFault::Validators(self.validators.len()),
-            );
+        if self.owners.is_empty() {
+            return Ok(None);
         }
-        for (i, member) in self.validators.iter().enumerate() {
-            let twice = self.validators[..i].iter().any(|other| {
-                other.public_key == member.public_key
-                    || other.node_id == member.node_id
-                    || other.volume_id == member.volume_id
+
+        let mut ownership = Founder::ownership(&self.owners, &self.validators)?;
+        ownership.charter = self.fault_model.map(Charter::from);
+        ownership.check_quorum(self.quorum)?;
+        Ok(Some(ownership))
+    }
+
+    /// Returns how long validators must have known of a change of the validator set before they
+    /// vote for it.
+    pub fn change_delay(&self) -> Duration {
+        // Without offline keys, nobody could stop a change during the delay.
+        if self.offline_keys.is_none() {
+            return Duration::ZERO;
+        }
+        Duration::from_millis(self.change_delay_ms.unwrap_or(DEFAULT_CHANGE_DELAY_MS))
+    }
+
+    /// Checks that the values are consistent, and returns the first fault.
+    fn check(&self) -> Result<(), GenesisError> {
+        self.check_validators()?;
+        self.check_timing()?;
+        self.check_governance()?;
+        self.check_leader_terms()?;
+        self.check_size_limits()
+    }
+
+    fn check_validators(&self) -> Result<(), GenesisError> {
+        let count = self.validators.len();
+        if !(1..=MAX_MEMBERS).contains(&count) {
+            let fault = FieldFault::Validators(count);
+            return Err(field_error("axolotl.validators", fault));
+        }
+
+        for (index, member) in self.validators.iter().enumerate() {
+            let is_duplicate = self.validators[..index].iter().any(|earlier| {
+                earlier.public_key == member.public_key
+                    || earlier.node_id == member.node_id
+                    || earlier.volume_id == member.volume_id
             });
-            if twice {
-                return fault(
-                    "axolotl.validators",
-                    FieldFault::Shared(member.node_id.clone()),
-                );
+            if is_duplicate {
+                let fault = FieldFault::Shared(member.node_id.clone());
+                return Err(field_error("axolotl.validators", fault));
             }
         }
-        let t = &self.timing;
-        let timeouts = [
-            t.empty_block_interval_ms,
-            t.propose_ms,
-            t.prevote_ms,
-            t.precommit_ms,
-            t.max_timeout_ms,
-            t.rebroadcast_ms,
-            t.seal_veto_ms,
+        Ok(())
+    }
+
+    fn check_timing(&self) -> Result<(), GenesisError> {
+        let timing = &self.timing;
+        let must_be_positive = [
+            timing.empty_block_interval_ms,
+            timing.propose_ms,
+            timing.prevote_ms,
+            timing.precommit_ms,
+            timing.max_timeout_ms,
+            timing.rebroadcast_ms,
+            timing.seal_veto_ms,
         ];
-        if timeouts.contains(&0) {
-            return fault("axolotl.timing", FieldFault::ZeroTime);
+        if must_be_positive.contains(&0) {
+            return Err(field_error("axolotl.timing", FieldFault::ZeroTime));
         }
-        if t.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
-            return fault("axolotl.timing.exitVetoMs", FieldFault::ShortExitVeto);
+
+        // The veto must not expire on a healthy chain, or its validators would agree to seal.
+        if timing.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
+            let fault = FieldFault::ShortExitVeto;
+            return Err(field_error("axolotl.timing.exitVetoMs", fault));
         }
-        if t.empty_block_interval_ms > t.max_empty_block_interval_ms() {
-            return fault(
-                "axolotl.timing.emptyBlockIntervalMs",
-                FieldFault::EmptyBlockInterval {
-                    interval_ms: t.empty_block_interval_ms,
-                    seal_veto_ms: t.seal_veto_ms,
-                },
-            );
+        if timing.empty_block_interval_ms > timing.max_empty_block_interval_ms() {
+            let fault = FieldFault::EmptyBlockInterval {
+                interval_ms: timing.empty_block_interval_ms,
+                seal_veto_ms: timing.seal_veto_ms,
+            };
+            return Err(field_error("axolotl.timing.emptyBlockIntervalMs", fault));
         }
-        if t.pause_ms() > t.empty_block_interval_ms {
-            return fault(
-                match t.min_block_interval_ms {
-                    0 => "axolotl.timing.batchTimeoutMs",
-                    _ => "axolotl.timing.minBlockIntervalMs",
-                },
-                FieldFault::MinBlockInterval {
-                    interval_ms: t.pause_ms(),
-                    empty_ms: t.empty_block_interval_ms,
-                },
-            );
+
+        // A busy chain must not make blocks more rarely than an idle one.
+        if timing.pause_ms() > timing.empty_block_interval_ms {
+            let field_that_sets_pause = if timing.min_block_interval_ms == 0 {
+                "axolotl.timing.batchTimeoutMs"
+            } else {
+                "axolotl.timing.minBlockIntervalMs"
+            };
+            let fault = FieldFault::MinBlockInterval {
+                interval_ms: timing.pause_ms(),
+                empty_ms: timing.empty_block_interval_ms,
+            };
+            return Err(field_error(field_that_sets_pause, fault));
         }
-        if let Some(Err(why)) = self.offline_keys.as_ref().map(OfflineKeys::check) {
-            return fault("axolotl.offlineKeys", FieldFault::OfflineKeys(why));
+        Ok(())
+    }
+
+    /// Checks the offline keys, the owners, the authority key and the change delay.
+    fn check_governance(&self) -> Result<(), GenesisError> {
+        if let Some(keys) = &self.offline_keys {
+            keys.check()
+                .map_err(|why| field_error("axolotl.offlineKeys", FieldFault::OfflineKeys(why)))?;
         }
+
         if let Err(why) = self.ownership() {
-            return fault("axolotl.owners", FieldFault::Owners(why));
+            return Err(field_error("axolotl.owners", FieldFault::Owners(why)));
         }
+        // The fault model is stored in the owners' charter, so it cannot exist without owners.
         if self.fault_model.is_some() && self.owners.is_empty() {
-            return fault("axolotl.owners", FieldFault::Missing);
+            return Err(field_error("axolotl.owners", FieldFault::Missing));
         }
+
+        // Offline keys and owners approve records, which only an authority can issue.
         let needs_authority = self.offline_keys.is_some() || !self.owners.is_empty();
         if needs_authority && self.authority_key.is_none() {
-            return fault("axolotl.authorityKey", FieldFault::Missing);
+            return Err(field_error("axolotl.authorityKey", FieldFault::Missing));
         }
-        let delay = self.change_delay_ms.unwrap_or_default();
-        if delay > MAX_CHANGE_DELAY_MS {
-            return fault(
-                "axolotl.changeDelayMs",
-                FieldFault::Range {
-                    min: 0,
-                    max: MAX_CHANGE_DELAY_MS,
-                },
-            );
+
+        let delay_ms = self.change_delay_ms.unwrap_or_default();
+        if delay_ms > MAX_CHANGE_DELAY_MS {
+            let allowed = 0..=MAX_CHANGE_DELAY_MS;
+            return Err(range_error("axolotl.changeDelayMs", allowed));
         }
-        if delay > 0 && self.offline_keys.is_none() {
-            return fault("axolotl.changeDelayMs", FieldFault::DelayWithoutKeys);
+        if delay_ms > 0 && self.offline_keys.is_none() {
+            let fault = FieldFault::DelayWithoutKeys;
+            return Err(field_error("axolotl.changeDelayMs", fault));
         }
+        Ok(())
+    }
+
+    fn check_leader_terms(&self) -> Result<(), GenesisError> {
         if self.leader_term_blocks == 0 {
-            return fault("axolotl.leaderTermBlocks", FieldFault::Zero);
+            return Err(field_error("axolotl.leaderTermBlocks", FieldFault::Zero));
         }
         if self.min_term_blocks == Some(0) {
-            return fault("axolotl.minTermBlocks", FieldFault::Zero);
+            return Err(field_error("axolotl.minTermBlocks", FieldFault::Zero));
         }
-        let sizes = [
-            (
-                "axolotl.maxBlockBytes",
-                Some(self.max_block_bytes),
-                BLOCK_BYTES,
-            ),
-            (
-                "axolotl.maxTransactionBytes",
-                self.max_transaction_bytes,
-                TRANSACTION_BYTES,
-            ),
-            ("axolotl.maxCodeBytes", self.max_code_bytes, CODE_BYTES),
-        ];
-        for (field, size, range) in sizes {
-            if size.is_some_and(|size| !range.contains(&size)) {
-                let (min, max) = range.into_inner();
-                return fault(field, FieldFault::Range { min, max });
+        Ok(())
+    }
+
+    fn check_size_limits(&self) -> Result<(), GenesisError> {
+        let check_range = |field: &'static str, bytes: u64, allowed: RangeInclusive<u64>| {
+            if allowed.contains(&bytes) {
+                Ok(())
+            } else {
+                Err(range_error(field, allowed))
             }
+        };
+
+        check_range("axolotl.maxBlockBytes", self.max_block_bytes, BLOCK_BYTES)?;
+        if let Some(bytes) = self.max_transaction_bytes {
+            check_range("axolotl.maxTransactionBytes", bytes, TRANSACTION_BYTES)?;
         }
-        if let Some(bytes) = self.max_log_bytes.filter(|b| *b < MIN_MAX_LOG_BYTES) {
-            return fault("axolotl.maxLogBytes", FieldFault::LogBytes(bytes));
+        if let Some(bytes) = self.max_code_bytes {
+            check_range("axolotl.maxCodeBytes", bytes, CODE_BYTES)?;
+        }
+
+        if let Some(bytes) = self.max_log_bytes
+            && bytes < MIN_MAX_LOG_BYTES
+        {
+            let fault = FieldFault::LogBytes(bytes);
+            return Err(field_error("axolotl.maxLogBytes", fault));
         }
         Ok(())
     }
@@ -705,8 +762,8 @@ impl AxolotlGenesis {
 /// Chain id of the development genesis.
 pub const DEV_CHAIN_ID: u64 = 7777;
 
-/// The ten accounts of the mnemonic "test test test test test test test test test test test junk", prefunded by the
-/// development genesis. Their keys are public.
+/// The ten accounts of the mnemonic "test test test test test test test test test test test junk",
+/// prefunded by the development genesis. Their keys are public.
 pub const DEV_ACCOUNTS: [&str; 10] = [
     "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266",
     "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
@@ -723,8 +780,8 @@ pub const DEV_ACCOUNTS: [&str; 10] = [
 /// Balance of each development account, wei: 10,000 ether.
 pub const DEV_BALANCE_HEX: &str = "0x21e19e0c9bab2400000";
 
-/// Returns the `config` object of a new chain, complete as geth requires it: every fork up to Osaka from block 0 on.
-/// The blob schedule is that of Ethereum; a chain of Axolotl accepts no blobs.
+/// Returns the `config` object of a new chain, with every field that geth requires. All forks up to
+/// Osaka are active from block 0. The blob schedule is Ethereum's, although Axolotl takes no blobs.
 pub fn chain_config(chain_id: u64) -> Value {
     serde_json::json!({
         "chainId": chain_id,
@@ -751,12 +808,14 @@ pub fn chain_config(chain_id: u64) -> Value {
     })
 }
 
-/// Returns the development genesis document for these validators, by the rules of this release: those of Osaka, with
-/// bounded logs, and with transactions without a chain id, which development tools send. `timestamp` is in seconds since 1970.
+/// Returns the development genesis document for these validators. `timestamp` is in seconds since
+/// 1970. The chain follows the rules of Osaka, limits the logs of a block, and accepts transactions
+/// without a chain id, which development tools send.
 pub fn dev_genesis(axolotl: &AxolotlGenesis, timestamp: u64) -> Value {
     let mut axolotl = axolotl.clone();
     axolotl.max_log_bytes.get_or_insert(DEFAULT_MAX_LOG_BYTES);
     axolotl.unprotected_transactions = true;
+
     serde_json::json!({
         "config": chain_config(DEV_CHAIN_ID),
         "timestamp": format!("0x{timestamp:x}"),

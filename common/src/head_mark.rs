@@ -1,31 +1,35 @@
-//! How far a chain went, as the HTTP header `axolotl-head` has it.
+//! Head marks, which keep a client from seeing the chain go back when it changes nodes.
 //!
-//! A node puts the mark of its head on each JSON-RPC answer. A client that sends the highest mark it has seen back to any
-//! node of the chain gets an answer that is no older. `axolotl gateway` does this for clients that do not.
+//! A *head mark* identifies the newest block of a node. The node sends its mark with each JSON-RPC
+//! answer, in the HTTP header `axolotl-head`. A client that sends the highest mark it has seen to
+//! any node of the chain gets an answer that is no older. `axolotl gateway` does this on behalf of
+//! clients that do not.
 
 use std::{fmt, str::FromStr};
 
 use crate::ids::{Epoch, Hash, Height};
 
-/// Name of the header.
+/// Name of the HTTP header that carries a head mark.
 pub const HEAD_HEADER: &str = "axolotl-head";
-/// Greatest height that is believed: no chain gets there, and sums with it do not overflow.
+/// The highest height that a parsed mark may have. No chain reaches it, and the sum of two such
+/// heights does not overflow.
 pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 
-/// A head of a chain: `chain.epoch.height`, the first in hexadecimal.
+/// The position of a chain's head. Its text form is `chain.epoch.height`, with `chain` in
+/// hexadecimal.
 ///
-/// Heads are ordered by epoch first. On one chain epoch and height grow together, unless an operator accepted a loss: the
-/// new epoch then continues from a lower block, and clients must follow it there.
+/// Marks are ordered by epoch first. Normally epoch and height grow together. But if an operator
+/// accepts data loss, the new epoch continues from a lower block, and clients must follow it there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeadMark {
-    /// The first four bytes of the hash of the genesis document: marks of another chain are ignored.
+    /// The first four bytes of the genesis hash. Marks of different chains are not compared.
     chain: u32,
     epoch: u64,
     height: u64,
 }
 
 impl HeadMark {
-    /// Returns the mark of a head; `epoch` decides the next block.
+    /// Returns the mark of the head at `height`. `epoch` is the epoch of the next block.
     pub fn new(genesis: &Hash, epoch: Epoch, height: Height) -> Self {
         let [a, b, c, d, ..] = genesis.0;
         Self {
@@ -35,17 +39,18 @@ impl HeadMark {
         }
     }
 
-    /// Whether a client that has seen `seen` may be shown this head.
+    /// Returns whether this head is at least as new as `seen`, so that a client that has seen that
+    /// mark may be shown this head. A mark of another chain imposes no limit.
     pub fn reaches(&self, seen: &Self) -> bool {
         self.chain != seen.chain || (self.epoch, self.height) >= (seen.epoch, seen.height)
     }
 
-    /// Whether this head comes after another one. A head of another chain always does.
+    /// Returns whether this head comes after `other`. A head of another chain always does.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         self != other && self.reaches(other)
     }
 
-    /// Raises this mark to another one; that of another chain replaces it.
+    /// Replaces this mark with `other` if that is newer, or belongs to another chain.
     pub fn raise(&mut self, other: Self) {
         if other.is_newer_than(self) {
             *self = other;
@@ -59,22 +64,23 @@ impl HeadMark {
         Self { height, ..self }
     }
 
-    /// Whether this head certainly has the blocks of an earlier one: only the first moment of an epoch can take some away.
+    /// Returns whether this head certainly includes all blocks of `earlier`. That is certain only
+    /// within one epoch, because the start of an epoch can discard blocks.
     pub fn extends(&self, earlier: &Self) -> bool {
         (self.chain, self.epoch) == (earlier.chain, earlier.epoch) && self.height >= earlier.height
     }
 
-    /// Whether this is a head of the chain with this genesis.
+    /// Returns whether this mark belongs to the chain with this genesis hash.
     pub fn is_of(&self, genesis: &Hash) -> bool {
         genesis.0.starts_with(&self.chain.to_be_bytes())
     }
 
-    /// Returns the epoch that decides the next block.
+    /// Returns the epoch of the next block.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch)
     }
 
-    /// Returns the height.
+    /// Returns the height of the head.
     pub fn height(&self) -> u64 {
         self.height
     }
@@ -86,7 +92,7 @@ impl fmt::Display for HeadMark {
     }
 }
 
-/// A text that is no mark.
+/// The text is not a valid head mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected chain.epoch.height")]
 pub struct ParseMarkError;
@@ -96,15 +102,21 @@ impl FromStr for HeadMark {
 
     fn from_str(text: &str) -> Result<Self, ParseMarkError> {
         let mut parts = text.split('.');
-        let mut next = || parts.next().ok_or(ParseMarkError);
-        let (chain, epoch, height) = (next()?, next()?, next()?);
-        if next().is_ok() || chain.len() != 8 {
+        let mut next_part = || parts.next().ok_or(ParseMarkError);
+        let chain = next_part()?;
+        let epoch = next_part()?;
+        let height = next_part()?;
+
+        let has_extra_part = parts.next().is_some();
+        if has_extra_part || chain.len() != 8 {
             return Err(ParseMarkError);
         }
+
         let height: u64 = height.parse().map_err(|_| ParseMarkError)?;
         if height > MAX_HEIGHT {
             return Err(ParseMarkError);
         }
+
         Ok(Self {
             chain: u32::from_str_radix(chain, 16).map_err(|_| ParseMarkError)?,
             epoch: epoch.parse().map_err(|_| ParseMarkError)?,
@@ -122,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_epoch_counts_more_than_a_higher_block() {
+    fn marks_are_ordered_by_epoch_before_height() {
         let seen = mark(1, 2, 100);
         for (head, reaches) in [
             (mark(1, 2, 100), true),
@@ -144,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_read_what_they_print() {
+    fn a_mark_round_trips_through_text_and_malformed_marks_are_refused() {
         let head = mark(0xab, 3, 4_711);
         assert_eq!(head.to_string(), "abababab.3.4711");
         assert_eq!(head.to_string().parse(), Ok(head));

@@ -9,12 +9,13 @@ use borsh::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::{Digest, Sha256};
 
-/// Highest height, and highest epoch, that is accepted in any form. No chain comes near this bound, and arithmetic on
-/// an accepted value cannot overflow.
+/// The highest height, and the highest epoch, that is accepted from JSON or borsh. No chain comes
+/// near this limit, and arithmetic on an accepted value cannot overflow.
 pub const MAX_HEIGHT: u64 = 1 << 60;
-/// Highest round that is accepted, for the same reason.
+/// The highest round that is accepted from JSON or borsh, so that arithmetic cannot overflow.
 pub const MAX_ROUND: u32 = 1 << 30;
 
+/// Defines a newtype for an integer. Decoding is left to a derive, or to `bounded!`.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -39,7 +40,7 @@ macro_rules! number {
     };
 }
 
-/// Reads a number, from text or bytes, and refuses a number above its bound.
+/// Implements decoding with serde and borsh for a number type, refusing values above `$max`.
 macro_rules! bounded {
     ($name:ident($inner:ty), $what:literal, $max:expr) => {
         impl $name {
@@ -78,15 +79,16 @@ number! {
     ChainId(u64)
 }
 number! {
-    /// Height of a block; the genesis block has that of the chain's [`crate::Origin`].
+    /// Height of a block. The height of the genesis block is the chain's [`crate::Origin`].
     Height(u64)
 }
 number! {
-    /// Round of consensus within one height, from 0.
+    /// Round of consensus within one height, counted from 0.
     Round(u32)
 }
 number! {
-    /// Number of an epoch record: never reused, gaps allowed. The genesis is epoch 0.
+    /// Number of an epoch, the period of one validator set. The genesis is epoch 0. Numbers are
+    /// never reused, and may have gaps.
     Epoch(u64)
 }
 
@@ -107,28 +109,28 @@ pub enum ParseIdError {
     /// The number is above its bound.
     #[error("{what}: {number} is above {max}")]
     TooLarge {
-        /// Identifier being read.
+        /// Kind of identifier, such as "height".
         what: &'static str,
-        /// The number.
+        /// The refused number.
         number: u64,
-        /// The bound.
+        /// The highest accepted number.
         max: u64,
     },
-    /// The text is not hexadecimal, or has another length.
+    /// The text is not hexadecimal, or has the wrong length.
     #[error("{what}: expected {digits} hexadecimal digits")]
     Hexadecimal {
-        /// Identifier being read.
+        /// Kind of identifier, such as "hash".
         what: &'static str,
-        /// Digits expected.
+        /// Number of digits expected.
         digits: usize,
     },
-    /// The text is not a label.
+    /// The text is not a valid [`NodeId`].
     #[error(
         "node id: {text:?} is not 1 to {} characters of a-z, 0-9 and -, beginning with a letter",
         NodeId::MAX_LEN
     )]
     Label {
-        /// The text.
+        /// The refused text.
         text: String,
     },
     /// The text is not the libp2p peer id of an Ed25519 key.
@@ -136,7 +138,8 @@ pub enum ParseIdError {
     PeerId,
 }
 
-/// Reads exactly `N` bytes of hexadecimal, with or without `0x`.
+/// Parses exactly `N` bytes of hexadecimal, with or without `0x`. `what` names the kind of
+/// identifier in the error.
 pub(crate) fn parse_hex<const N: usize>(
     what: &'static str,
     text: &str,
@@ -150,7 +153,8 @@ pub(crate) fn parse_hex<const N: usize>(
     Ok(bytes)
 }
 
-/// Text, serde, borsh and OpenAPI forms of a fixed number of bytes: `0x` and lower-case hexadecimal.
+/// Defines a newtype for a fixed number of bytes, with its text, serde, borsh and OpenAPI forms.
+/// The text form is `0x` followed by lower-case hexadecimal.
 macro_rules! hex_bytes {
     ($(#[$doc:meta])* $name:ident, $len:expr, $what:expr) => {
         $(#[$doc])*
@@ -218,8 +222,9 @@ impl Hash {
 }
 
 hex_bytes! {
-    /// Identifies one data directory. Random, created together with the key and the log on first use: a wiped or
-    /// restored directory is another volume, and signs nothing in the epoch of the old one.
+    /// Identifies one data directory. The ID is random, and is created on first use together with
+    /// the key and the consensus log. So a wiped or restored directory is another volume, and signs
+    /// nothing in an epoch that names the old one.
     VolumeId, 16, "volume id"
 }
 
@@ -231,8 +236,8 @@ impl VolumeId {
 }
 
 hex_bytes! {
-    /// Identifies one run of a program. Random, drawn at its start: two processes with one data directory, or with
-    /// copies of it, have different ids.
+    /// Identifies one run of a program. The ID is drawn at random at the start, so two processes
+    /// have different IDs even if they use the same data directory or copies of it.
     ProcessId, 16, "process id"
 }
 
@@ -243,7 +248,8 @@ impl ProcessId {
     }
 }
 
-/// Identifies one chain: its EIP-155 id and the hash of its genesis document. Part of everything that is signed.
+/// Identifies one chain by its EIP-155 id and the hash of its genesis document. Signed messages
+/// include it, so that they are not valid on another chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, BorshSerialize, BorshDeserialize)]
 pub struct ChainRef {
     /// EIP-155 chain id.
@@ -259,7 +265,7 @@ pub struct ChainRef {
 pub struct NodeId(String);
 
 impl NodeId {
-    /// Longest label, in characters: the label becomes a host name and a container name.
+    /// Length limit of a label, which must also serve as a host name and a container name.
     pub const MAX_LEN: usize = 32;
 
     /// Returns the label that the registry gives to its `number`th node.
@@ -270,8 +276,11 @@ impl NodeId {
     /// Returns the number in a label of the form `node<number>`.
     pub fn number(&self) -> Option<u64> {
         let digits = self.0.strip_prefix("node")?;
-        let canonical = !digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit());
-        if canonical { digits.parse().ok() } else { None }
+        let is_canonical = !digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit());
+        if !is_canonical {
+            return None;
+        }
+        digits.parse().ok()
     }
 
     /// Returns the label as text.
@@ -279,7 +288,8 @@ impl NodeId {
         &self.0
     }
 
-    /// Returns what names the trace of this node's way to a vote, on the chain with this genesis. Registry and node add to it.
+    /// Returns the hash from which a trace ID is taken for this node's joining, up to its first
+    /// vote. The registry and the node each compute it, so that their spans end up in one trace.
     pub fn join_trace(&self, genesis: &Hash) -> Hash {
         Hash::sha256(format!("axolotl join {genesis} {self}").as_bytes())
     }
@@ -289,12 +299,11 @@ impl FromStr for NodeId {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let fits = (1..=Self::MAX_LEN).contains(&text.len())
-            && text.starts_with(|c: char| c.is_ascii_lowercase())
-            && text
-                .bytes()
-                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-        if fits {
+        let has_valid_length = (1..=Self::MAX_LEN).contains(&text.len());
+        let starts_with_letter = text.starts_with(|c: char| c.is_ascii_lowercase());
+        let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+
+        if has_valid_length && starts_with_letter && text.bytes().all(is_allowed) {
             Ok(Self(text.to_owned()))
         } else {
             Err(ParseIdError::Label {
@@ -346,7 +355,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_ids_are_host_names() {
+    fn node_ids_must_be_host_names_and_only_canonical_ones_have_a_number() {
         assert_eq!("node12".parse::<NodeId>().unwrap().number(), Some(12));
         assert_eq!("alice".parse::<NodeId>().unwrap().number(), None);
         assert_eq!("node012".parse::<NodeId>().unwrap().number(), None);
@@ -364,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_from_outside_is_near_overflow() {
+    fn decoding_refuses_heights_epochs_and_rounds_above_their_limits() {
         fn read<T>(number: impl Serialize + BorshSerialize) -> [Result<T, String>; 2]
         where
             T: de::DeserializeOwned + BorshDeserialize,
@@ -402,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_read_what_they_print() {
+    fn a_hash_round_trips_through_text_and_wrong_lengths_are_refused() {
         let hash = Hash::sha256(b"axolotl");
         assert_eq!(hash.to_string().parse(), Ok(hash));
         assert!("0x12".parse::<Hash>().is_err());

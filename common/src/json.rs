@@ -1,11 +1,13 @@
-//! JSON from other machines.
+//! Parses untrusted JSON with bounded memory.
 //!
-//! Parsed JSON may take many times the memory of its text: each `0,` becomes a value of 32 bytes in a list that doubles
-//! whenever it is full, and each `{"":0}` a node of a tree with room for eleven fields. So the memory is estimated before a
-//! text is parsed, and a text that would take more than any honest one is refused.
+//! Parsed JSON may take many times the memory of its text. Each `0,` becomes a value of 32 bytes in
+//! a list that doubles whenever it is full, and each `{"":0}` becomes a tree node with room for
+//! eleven fields. So the memory is estimated before a text is parsed, and the text is refused if it
+//! would take more than any honest message of its length.
 //!
-//! So is a text with one of `serde_json`'s own keys. A [`Value`] parses the string under such a key as JSON again, with a
-//! fresh limit on depth, which would hide any number of values from the estimate and overflow the stack.
+//! A text is also refused if it has a key that `serde_json` reserves for itself. A [`Value`] parses
+//! the string under such a key as JSON again, with a fresh limit on depth. That would hide any
+//! number of values from the estimate, and could overflow the stack.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -15,49 +17,59 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-/// Most memory for each byte of text, bytes. An account of a genesis takes up to fourteen; messages take two to six.
-const DENSITY: usize = 16;
-/// Memory that any text may take, bytes.
-const FREE_BYTES: usize = 1 << 20;
-/// Memory for a value in a list or an object, bytes: with its name, and its share of room that is not used yet.
+/// Memory that a text may take for each of its bytes. An account in a genesis takes up to fourteen
+/// bytes per byte, and messages take two to six.
+const MAX_MEMORY_PER_TEXT_BYTE: usize = 16;
+/// Memory that every text may take in addition, however short it is.
+const BASE_ALLOWANCE_BYTES: usize = 1 << 20;
+/// Estimated memory of one value in a list or an object, including its key and its share of the
+/// container's spare capacity.
 const VALUE_BYTES: usize = 112;
-/// Memory for an object, bytes. A list counts as one, too: serde reads a struct from either.
+/// Estimated memory of one object. A list counts as an object too, because serde can read a struct
+/// from either.
 const OBJECT_BYTES: usize = 640;
-/// Longest text of free-form data, bytes: a list of all nodes that a registry may know, with their labels.
+/// Size limit of the free-form data of a notice: enough to list the labels of all nodes that a
+/// registry may know.
 const MAX_DATA_BYTES: usize = 64 << 10;
 /// Prefix of the keys that `serde_json` reserves.
 const RESERVED_PREFIX: &str = "$serde_json::private::";
 
-/// Parses a text.
+/// Parses untrusted JSON.
 ///
 /// # Errors
-/// When it would take too much memory, has a reserved key, is no JSON, or no `T`.
+/// When the text would take too much memory, has a reserved key, or is not the JSON of a `T`.
 pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_json::Error> {
-    if estimate(text)? > FREE_BYTES + DENSITY * text.len() {
+    let estimated_bytes = estimate(text)?;
+    let allowed_bytes = BASE_ALLOWANCE_BYTES + MAX_MEMORY_PER_TEXT_BYTE * text.len();
+    if estimated_bytes > allowed_bytes {
         let why = format!("too many values for {} bytes", text.len());
         return Err(serde_json::Error::custom(why));
     }
     serde_json::from_slice(text)
 }
 
-/// Parses a text of any density, such as a genesis with many empty objects. The caller bounds its length.
+/// Parses JSON without a limit on its memory, for texts such as a genesis with many empty objects.
+/// The caller must limit the length of the text.
 ///
 /// # Errors
-/// When it has a reserved key, or is no JSON.
+/// When the text has a reserved key, or is not JSON.
 pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
+    // Only the check for reserved keys matters here, not the estimate itself.
     estimate(text)?;
     serde_json::from_slice(text)
 }
 
-/// Returns the path of the first key that an object has twice. A [`Value`] would silently keep the last.
+/// Returns the path of the first key that occurs twice in one object. A [`Value`] would silently
+/// keep only the last occurrence.
 ///
 /// # Errors
-/// When the text is no JSON.
+/// When the text is not JSON.
 pub fn repeated_key(text: &str) -> Result<Option<String>, serde_json::Error> {
     serde_json::from_str(text).map(|RepeatedKey(path)| path)
 }
 
-/// Reads any value, and keeps only the result of [`repeated_key`]. It is its own visitor.
+/// The result of [`repeated_key`]. It deserialises from any JSON value, and serves as its own
+/// visitor.
 #[derive(Default)]
 struct RepeatedKey(Option<String>);
 
@@ -75,17 +87,18 @@ impl<'de> Visitor<'de> for RepeatedKey {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        let mut seen = BTreeSet::new();
-        while let Some((key, Self(inner))) = map.next_entry::<String, Self>()? {
-            let inner = inner.map(|path| format!("{key}.{path}"));
-            self.0 = self.0.or(seen.replace(key)).or(inner);
+        let mut seen_keys = BTreeSet::new();
+        while let Some((key, Self(nested_path))) = map.next_entry::<String, Self>()? {
+            let repeated_in_value = nested_path.map(|path| format!("{key}.{path}"));
+            let repeated_here = seen_keys.replace(key);
+            self.0 = self.0.or(repeated_here).or(repeated_in_value);
         }
         Ok(self)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
-        while let Some(Self(inner)) = items.next_element()? {
-            self.0 = self.0.or(inner);
+        while let Some(Self(repeated_in_item)) = items.next_element()? {
+            self.0 = self.0.or(repeated_in_item);
         }
         Ok(self)
     }
@@ -115,7 +128,8 @@ impl<'de> Visitor<'de> for RepeatedKey {
     }
 }
 
-/// Reads free-form data, whose memory no type bounds, if it is at most [`MAX_DATA_BYTES`] long.
+/// Deserialises free-form data, for `#[serde(deserialize_with)]`. No type bounds the memory of such
+/// data, so its text is limited to [`MAX_DATA_BYTES`].
 pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::Error> {
     let Some(text) = Option::<Box<RawValue>>::deserialize(d)? else {
         return Ok(None);
@@ -126,39 +140,50 @@ pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::
     serde_json::from_str(text.get()).map_err(D::Error::custom)
 }
 
-/// Returns the memory that the values of a text take, bytes, beside the content of its strings. For text that is no JSON it
-/// is right up to the place where the parser stops.
+/// Estimates how many bytes of memory a text takes once parsed, apart from the contents of its
+/// strings. If the text is not JSON, the estimate holds for the part that a parser would read.
 ///
 /// # Errors
 /// When the text has a key that `serde_json` reserves.
 pub fn estimate(text: &[u8]) -> Result<usize, serde_json::Error> {
-    let (mut bytes, mut in_text, mut escaped) = (VALUE_BYTES, false, false);
-    let mut last_string = None;
-    for (at, byte) in text.iter().enumerate() {
+    let mut memory_bytes = VALUE_BYTES;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    let mut last_string_start = None;
+
+    for (offset, byte) in text.iter().enumerate() {
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' if in_text => escaped = true,
-            b'"' if in_text => in_text = false,
-            _ if in_text => {}
-            b'"' => (in_text, last_string) = (true, Some(at)),
-            b',' => bytes += VALUE_BYTES,
-            b'{' | b'[' => bytes += VALUE_BYTES + OBJECT_BYTES,
-            b':' if last_string
-                .take()
-                .is_some_and(|start| is_reserved(&text[start..at])) =>
-            {
-                let why = format!("keys that begin with {RESERVED_PREFIX} are reserved");
-                return Err(serde_json::Error::custom(why));
+            // Inside a string, only look for its end.
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_in_string => is_escaped = true,
+            b'"' if is_in_string => is_in_string = false,
+            _ if is_in_string => {}
+
+            b'"' => {
+                is_in_string = true;
+                last_string_start = Some(offset);
+            }
+            b',' => memory_bytes += VALUE_BYTES,
+            b'{' | b'[' => memory_bytes += VALUE_BYTES + OBJECT_BYTES,
+            b':' => {
+                // The string before a colon is a key.
+                let key = last_string_start.take().map(|start| &text[start..offset]);
+                if key.is_some_and(is_reserved) {
+                    let why = format!("keys that begin with {RESERVED_PREFIX} are reserved");
+                    return Err(serde_json::Error::custom(why));
+                }
             }
             _ => {}
         }
     }
-    Ok(bytes)
+    Ok(memory_bytes)
 }
 
-/// Returns whether a key, in its quotation marks and perhaps with escapes, is reserved.
+/// Returns whether `serde_json` reserves a key, which is given with its quotes and escapes.
 fn is_reserved(key: &[u8]) -> bool {
-    matches!(key, [_, b'$' | b'\\', ..])
+    // Avoid decoding every key: a reserved one starts with `$`, which may be written as an escape.
+    let may_be_reserved = matches!(key, [_, b'$' | b'\\', ..]);
+    may_be_reserved
         && serde_json::from_slice::<String>(key).is_ok_and(|key| key.starts_with(RESERVED_PREFIX))
 }
 
@@ -174,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_counted_outside_of_texts() {
+    fn the_memory_estimate_ignores_punctuation_inside_strings() {
         for (text, values, objects) in [
             ("0", 1, 0),
             ("[0,1]", 3, 1),
@@ -186,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn dense_texts_are_refused_and_honest_ones_are_not() {
+    fn json_with_too_many_values_per_byte_is_refused_but_votes_and_accounts_are_not() {
         let parse = |text: &[u8]| from_slice::<Value>(text).map(drop);
         assert!(parse(&list("0", 4_000)).is_ok(), "it is short");
         for dense in ["0", "{}", r#"{"":0}"#, r#"{"a":{"b":0}}"#] {
@@ -201,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn no_string_is_parsed_as_json_again() {
+    fn keys_that_serde_json_reserves_are_refused_even_when_escaped() {
         for text in [
             r#"{"$serde_json::private::RawValue":"[0]"}"#,
             r#"{"\u0024serde_json::\u0070rivate::RawValue" : "[0]"}"#,
@@ -213,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn free_form_data_is_bounded() {
+    fn free_form_data_above_the_size_limit_is_refused() {
         #[derive(Debug, Deserialize)]
         struct Report {
             #[serde(default, deserialize_with = "data")]

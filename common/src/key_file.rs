@@ -1,4 +1,5 @@
-//! The text of a file with a secret key: 64 hexadecimal digits, or the same key encrypted with a password.
+//! The format of a file with a secret key: either the seed as 64 hexadecimal digits, or
+//! `encrypted:` followed by the [encrypted](crate::encrypted) seed in hexadecimal.
 
 use zeroize::Zeroizing;
 
@@ -7,13 +8,13 @@ use crate::{
     encrypted::{DecryptError, Purpose, decrypt, encrypt},
 };
 
-/// Begins the text of an encrypted key.
-const ENCRYPTED: &str = "encrypted:";
+/// Prefix of the text of an encrypted key.
+const ENCRYPTED_PREFIX: &str = "encrypted:";
 
-/// Why a text gives no key.
+/// Why no key can be read from the text of a key file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyFileFault {
-    /// The text is no key.
+    /// The text is in neither format.
     #[error("expected 64 hexadecimal digits, or an encrypted key")]
     NoKey,
     /// The key is encrypted, and no password was given.
@@ -27,31 +28,31 @@ pub enum KeyFileFault {
     Decrypt(#[from] DecryptError),
 }
 
-/// Whether the text of a key file needs a password.
+/// Returns whether the text of a key file needs a password.
 pub fn is_encrypted(text: &str) -> bool {
-    text.trim_start().starts_with(ENCRYPTED)
+    text.trim_start().starts_with(ENCRYPTED_PREFIX)
 }
 
-/// Returns the text of a key file: encrypted if there is a password.
+/// Returns the text of a key file. The key is encrypted if a password is given.
 pub fn write(key: &KeyPair, password: Option<&str>) -> Zeroizing<String> {
     let seed = key.seed();
     Zeroizing::new(match password {
         None => hex::encode(seed.as_slice()) + "\n",
         Some(password) => {
             let bytes = encrypt(Purpose::Key, password, seed.as_slice());
-            format!("{ENCRYPTED}{}\n", hex::encode(bytes))
+            format!("{ENCRYPTED_PREFIX}{}\n", hex::encode(bytes))
         }
     })
 }
 
-/// Reads the text of a key file. The password is used for an encrypted key only.
+/// Parses the text of a key file. The password is ignored if the key is not encrypted.
 ///
 /// # Errors
-/// When the text holds no key, or not with this password.
+/// When the text holds no key, or the key cannot be decrypted with `password`.
 pub fn read(text: &str, password: Option<&str>) -> Result<KeyPair, KeyFileFault> {
     let text = text.trim();
     let mut seed = Zeroizing::new([0; 32]);
-    match text.strip_prefix(ENCRYPTED) {
+    match text.strip_prefix(ENCRYPTED_PREFIX) {
         None => {
             hex::decode_to_slice(text, &mut seed[..]).map_err(|_| KeyFileFault::NoKey)?;
         }
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_as_it_was_written() {
+    fn a_key_file_round_trips_and_needs_its_password_only_if_encrypted() {
         let key = KeyPair::from_seed(&[7; 32]);
         let plain = write(&key, None);
         assert_eq!(*plain, "07".repeat(32) + "\n");
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_keys() {
+    fn malformed_key_files_are_refused() {
         for text in ["", "07", "encrypted:", "encrypted:0x", &"g".repeat(64)] {
             let fault = read(text, Some("password")).unwrap_err();
             let empty = KeyFileFault::Decrypt(DecryptError::Foreign);

@@ -1,6 +1,7 @@
-//! Borsh encodings of release 6eadb4c, which had no version of their own. See docs/decisions/0032-data-of-the-first-release.md.
+//! Decodes the *legacy* borsh encodings: those of release 0.1 (6eadb4c), which carry no version.
+//! See docs/decisions/0032-data-of-the-first-release.md.
 //!
-//! Each function decodes the current encoding first. No byte string is valid in both.
+//! Each function tries the current encoding first. No byte string is valid in both encodings.
 
 use std::io;
 
@@ -8,7 +9,8 @@ use borsh::BorshDeserialize;
 
 use crate::{BlockProof, SignedRecord, recovery::Promises};
 
-/// The fields that a legacy record lacks at its end: no appointment, and an empty list of approvals.
+/// The encoding of the fields that a legacy record lacks at its end: no appointment (one byte), and
+/// an empty list of approvals (four bytes).
 const MISSING_FIELDS: [u8; 5] = [0; 5];
 
 /// Decodes a signed record in either encoding.
@@ -16,7 +18,7 @@ const MISSING_FIELDS: [u8; 5] = [0; 5];
 /// # Errors
 /// When the bytes are in neither.
 pub fn decode_record(bytes: &[u8]) -> io::Result<SignedRecord> {
-    ending_in_record(bytes, |signed| Some(signed))
+    decode_ending_in_record(bytes, |signed| Some(signed))
 }
 
 /// Decodes the proof of a block in either encoding.
@@ -24,25 +26,33 @@ pub fn decode_record(bytes: &[u8]) -> io::Result<SignedRecord> {
 /// # Errors
 /// When the bytes are in neither.
 pub fn decode_proof(bytes: &[u8]) -> io::Result<BlockProof> {
-    ending_in_record(bytes, BlockProof::record)
+    decode_ending_in_record(bytes, BlockProof::record)
 }
 
-fn ending_in_record<T: BorshDeserialize>(
+/// Decodes a value whose encoding may end in a signed record, which `record_of` returns. A legacy
+/// encoding is converted to the current one by appending [`MISSING_FIELDS`].
+fn decode_ending_in_record<T: BorshDeserialize>(
     bytes: &[u8],
-    record: fn(&T) -> Option<&SignedRecord>,
+    record_of: fn(&T) -> Option<&SignedRecord>,
 ) -> io::Result<T> {
-    // Otherwise the padding would complete a truncated signature.
+    let error = match T::try_from_slice(bytes) {
+        Ok(value) => return Ok(value),
+        Err(error) => error,
+    };
+
+    // Accept the padded bytes only if the padding was decoded as the two missing fields. It could
+    // otherwise complete a truncated signature in a damaged value of the current encoding.
     let is_legacy =
         |signed: &SignedRecord| signed.appointment.is_none() && signed.approvals.is_empty();
-    T::try_from_slice(bytes).or_else(|error| {
-        T::try_from_slice(&[bytes, &MISSING_FIELDS].concat())
-            .ok()
-            .filter(|value| record(value).is_some_and(is_legacy))
-            .ok_or(error)
-    })
+    let padded = [bytes, &MISSING_FIELDS].concat();
+    match T::try_from_slice(&padded) {
+        Ok(value) if record_of(&value).is_some_and(is_legacy) => Ok(value),
+        _ => Err(error),
+    }
 }
 
-/// Decodes a node's promises in either encoding. The legacy one has no generation, since authorities could not be replaced.
+/// Decodes a node's promises in either encoding. The legacy encoding lacks the generation of the
+/// authority, because release 0.1 could not replace authorities.
 ///
 /// # Errors
 /// When the bytes are in neither.

@@ -1,8 +1,8 @@
-//! Types that the node and the registry share: identifiers, keys, the quorum function, membership records,
-//! certificates, the genesis document, and the types of the registry's HTTP contract.
+//! Types that the node and the registry share: identifiers, keys, the quorum function, membership
+//! records, certificates, the genesis document, and the types of the registry's HTTP contract.
 //!
-//! All of them are plain data with their checks. There is no clock, no randomness except key generation, and no I/O;
-//! `tokio`, `axum` and `libp2p` are not dependencies.
+//! All of them are plain data with their checks. There is no clock, no randomness except key
+//! generation, and no I/O; `tokio`, `axum` and `libp2p` are not dependencies.
 
 pub mod authority;
 pub mod block_ranges;

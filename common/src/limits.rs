@@ -1,40 +1,43 @@
-//! Limits that depend on each other: every node can execute in time, store and pass on what the validators of a chain
-//! can decide.
+//! Limits that depend on each other. Together they ensure that every node can execute in time,
+//! store and relay any block that the validators of a chain can decide.
 //!
-//! Two chains of inequalities, with the arithmetic in docs/decisions/0010-limits-follow-from-each-other.md:
+//! There are two constraints. Their arithmetic is in
+//! docs/decisions/0010-limits-follow-from-each-other.md.
 //!
-//! - **Time.** A round leaves `(maxTimeoutMs - EXCHANGE_MS) / 2` for the execution of its block. The gas that the
-//!   slowest measured rate executes in this time is the most that a block should have ([`executable_gas`]). A larger
-//!   gas limit is a warning: the chain still works, but slower.
-//! - **Space.** A final block is one record of the block log: block, epoch record, proof, receipts and senders. The
-//!   largest record that a chain's limits permit must fit into [`MAX_BLOCK_RECORD_BYTES`] ([`BlockLimits::check`]). A
-//!   new chain that violates this is refused: a block that does not fit would end every node, and again at each start.
-//!   On a chain of release 0.1, validators avoid such a block instead ([`BlockLimits::receipts_room`]).
+//! - **Time.** A round leaves `(maxTimeoutMs - EXCHANGE_MS) / 2` for the execution of its block. A
+//!   block should have no more gas than the slowest measured operation uses in that time
+//!   ([`executable_gas`]). A larger gas limit only causes a warning: the chain works, but slower.
+//! - **Space.** A final block is stored as one *block record* in the block log: block, epoch
+//!   record, proof, receipts and senders. The largest block record that a chain's limits permit
+//!   must fit into [`MAX_BLOCK_RECORD_BYTES`] ([`BlockLimits::check`]). A new chain that violates
+//!   this is refused, because a block that does not fit would stop every node, and again at each
+//!   start. On a chain of release 0.1, validators avoid such a block instead
+//!   ([`BlockLimits::receipts_room`]).
 
 use std::ops::RangeInclusive;
 
 use crate::{genesis::Timing, membership::MAX_RECORD_BYTES};
 
-/// Most gas of one transaction under the rules of Osaka (EIP-7825).
+/// Limit on the gas of one transaction under the rules of Osaka (EIP-7825).
 pub const TRANSACTION_GAS_CAP: u64 = 1 << 24;
 /// Gas of a transaction that does nothing; no transaction uses less.
 pub const MIN_TRANSACTION_GAS: u64 = 21_000;
-/// Transactions that clients can send to an idle chain at once, however slow its machines are.
+/// Number of transactions that an idle chain accepts at once, however slow its machines are.
 pub const BURST: usize = 2_048;
 
 /// Gas that the reference machine executes in a millisecond, for the slowest input of the slowest
 /// operation under the rules of Osaka: 17 Mgas/s, the rate of P-256 signature checks (EIP-7951).
 ///
-/// The machine has two shared cores of a cloud server. Everything else runs at 29 Mgas/s or more; the table is in
-/// decision 10. A slower row of it changes this number, and nothing else.
+/// The machine has two shared cores of a cloud server. Everything else runs at 29 Mgas/s or more;
+/// the measurements are in decision 10. If an operation proves slower, only this number changes.
 pub const SLOWEST_GAS_PER_MS: u64 = 17_000;
-/// Part of a round that is spent on exchanging messages and not on execution, milliseconds: a proposal of 2 MiB to
-/// all others at 100 Mbit/s (170 ms each, three of them), and a network delay.
+/// Part of a round that is spent on exchanging messages and not on execution. It covers sending a
+/// proposal of 2 MiB to three other validators at 100 Mbit/s (170 ms each), and a network delay.
 pub const EXCHANGE_MS: u64 = 600;
-/// Largest gas of a block when the genesis sets none and the timeouts are the default ones: 17 Mgas/s for 1.2 s.
+/// Gas limit of a block if the genesis sets none and has the default timeouts: 17 Mgas/s for 1.2 s.
 pub const DEFAULT_GAS_LIMIT: u64 = 20_400_000;
-/// Upper bound of the default gas limit, however long the timeouts: receipts, senders and touched state of a block
-/// are in memory at the same time.
+/// Upper bound of the default gas limit, however long the timeouts are. It limits memory use: the
+/// receipts, senders and touched state of a block are all in memory at the same time.
 const MAX_DEFAULT_GAS_LIMIT: u64 = 60_000_000;
 
 /// Largest `maxBlockBytes`: EIP-7934 allows 10 MiB less a margin of 2 MiB.
@@ -45,39 +48,43 @@ pub const MIN_MAX_BLOCK_BYTES: u64 = 64 << 10;
 pub const BLOCK_BYTES: RangeInclusive<u64> = MIN_MAX_BLOCK_BYTES..=MAX_MAX_BLOCK_BYTES;
 /// Largest encoded transaction unless a chain sets `maxTransactionBytes`: geth's limit as well.
 pub const DEFAULT_MAX_TRANSACTION_BYTES: u64 = 128 << 10;
-/// Largest `maxTransactionBytes`: a transaction is relayed in one message of 512 KiB, with its framing.
+/// Largest `maxTransactionBytes`: a transaction and its framing must fit one message of 512 KiB.
 pub const MAX_MAX_TRANSACTION_BYTES: u64 = 480 << 10;
-/// Bounds of `maxTransactionBytes`. The lower one holds a contract of the default size.
+/// Bounds of `maxTransactionBytes`. The lower bound fits a contract of the default maximum size.
 pub const TRANSACTION_BYTES: RangeInclusive<u64> = (32 << 10)..=MAX_MAX_TRANSACTION_BYTES;
 /// Largest contract unless a chain sets `maxCodeBytes` (EIP-170).
 pub const DEFAULT_MAX_CODE_BYTES: u64 = 24 << 10;
-/// Largest `maxCodeBytes` (EIP-7954). Deploying so much takes 14 million of the [`TRANSACTION_GAS_CAP`].
+/// Largest `maxCodeBytes` (EIP-7954). Deploying that much code takes 14 million gas, which is still
+/// within [`TRANSACTION_GAS_CAP`].
 pub const MAX_MAX_CODE_BYTES: u64 = 64 << 10;
 /// Bounds of `maxCodeBytes`.
 pub const CODE_BYTES: RangeInclusive<u64> = DEFAULT_MAX_CODE_BYTES..=MAX_MAX_CODE_BYTES;
-/// Bytes of logs in one block in a genesis made by this release. The bound applies above a gas limit of 67 million
-/// only; a block's receipts then take some 10 MB of memory instead of 40.
+/// `maxLogBytes` of a new chain. It has an effect only above a gas limit of 67 million, where it
+/// keeps a block's receipts at some 10 MB of memory instead of 40.
 pub const DEFAULT_MAX_LOG_BYTES: u64 = 8 << 20;
-/// Smallest `maxLogBytes`: the most that one transaction of [`TRANSACTION_GAS_CAP`] can log, so that under the rules
-/// of Osaka every transaction that pays its gas fits into a block.
+/// Smallest `maxLogBytes`: the most that one transaction of [`TRANSACTION_GAS_CAP`] can log. Under
+/// the rules of Osaka, every transaction that pays its gas therefore fits into a block.
 pub const MIN_MAX_LOG_BYTES: u64 = TRANSACTION_GAS_CAP / LOG_GAS_PER_BYTE;
 
-/// Largest record of the block log, bytes. A record is read and checked as a whole, so this is also the most that a
-/// damaged length field can make a reader allocate.
+/// Largest record of the block log. A record is read and checked as a whole, so this is also the
+/// most that a damaged length field can make a reader allocate.
 pub const MAX_BLOCK_RECORD_BYTES: usize = 64 << 20;
 /// Largest proof of one block: an epoch record, or a certificate of 128 signatures.
 pub const MAX_PROOF_BYTES: usize = MAX_RECORD_BYTES + 64;
-/// Bytes of recovery and forced records that a syncing peer receives ahead of one block: those that took force one
-/// after the other above one base. The first record is sent whatever its size.
+/// Limit on the recovery and forced records that a syncing peer receives ahead of one block. These
+/// are the records that took effect one after the other above the same base block. The first record
+/// is sent whatever its size.
 pub const MAX_RECORDS_AHEAD_BYTES: usize = 2 * MAX_RECORD_BYTES;
-/// Room in a consensus message for everything but the block: signatures of the largest validator set.
+/// Bytes that a consensus message may have besides its block: enough for the signatures of the
+/// largest validator set.
 pub const MAX_MESSAGE_OVERHEAD: usize = 64 << 10;
 /// Most bytes that the RLP encoding of a string or list adds to its content.
 pub const RLP_HEAD_BYTES: usize = 9;
 /// Bytes of a block log record's prefix: version, height, three lengths.
 pub const BLOCK_RECORD_PREFIX_BYTES: usize = 21;
-/// Most bytes of a transaction's receipt, without its logs, and of its sender in the block log: length 4,
-/// list heads 5 + 5 + 1, type and status 1 each, two numbers of 9, price 17, contract address 21, sender 20.
+/// Most bytes that a transaction's receipt, without its logs, and its sender take in the block log:
+/// length 4, list headers 5 + 5 + 1, type and status 1 each, two numbers of 9, price 17, contract
+/// address 21, sender 20.
 pub const RECEIPT_BYTES: u64 = 96;
 /// Gas of one byte of logged data (yellow paper, `G_logdata`).
 const LOG_GAS_PER_BYTE: u64 = 8;
@@ -85,28 +92,29 @@ const LOG_GAS_PER_BYTE: u64 = 8;
 const LOG_GAS: u64 = 375;
 /// Bytes of a log's address: the least that a log counts in `maxLogBytes`.
 const LOG_MIN_BYTES: u64 = 20;
-/// Most bytes by which a log's encoding exceeds what counts in `maxLogBytes`: list heads of 5 and 2, a head for the
-/// address and for each of four topics, a head of 5 for the data.
+/// Most bytes by which a log's RLP encoding exceeds what counts in `maxLogBytes`: list headers of 5
+/// and 2, a header of 1 for the address and for each of four topics, and one of 5 for the data.
 pub const LOG_OVERHEAD_BYTES: u64 = 17;
 
-/// Returns the time that a round has for the execution of its block, milliseconds: the proposer executes the block
-/// while building it, the others after receiving it, and both must end before the longest timeout.
+/// Returns the time that a round has for one execution of its block. The proposer executes the
+/// block while building it, and the other validators after receiving it. Both executions must end
+/// within the longest timeout.
 pub fn execution_ms(timing: &Timing) -> u64 {
     timing.max_timeout_ms.saturating_sub(EXCHANGE_MS) / 2
 }
 
-/// Returns the gas that the reference machine executes in the time that a round has for it.
+/// Returns the gas that the reference machine executes in [`execution_ms`] at its slowest rate.
 pub fn executable_gas(timing: &Timing) -> u64 {
     execution_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
 }
 
-/// Returns the default gas limit of a new chain with these timeouts: the gas that can be executed in a round, but at
-/// least one transaction of the largest gas.
+/// Returns the default gas limit of a new chain with these timeouts: the gas that can be executed
+/// in a round, but at least [`TRANSACTION_GAS_CAP`].
 pub fn default_gas_limit(timing: &Timing) -> u64 {
     executable_gas(timing).clamp(TRANSACTION_GAS_CAP, MAX_DEFAULT_GAS_LIMIT)
 }
 
-/// A gas limit above what a round has time for.
+/// The warning that a round has too little time to execute the slowest block of a gas limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_ms} ms ({gas_limit} / {} Mgas/s), \
@@ -132,12 +140,13 @@ pub struct SlowBlocks {
 /// Checks that the slowest block can be executed within a round.
 ///
 /// # Errors
-/// When it cannot, with the arithmetic. Such a chain works, but slowly under hostile load.
+/// When it cannot. Such a chain works, but slowly under hostile load.
 pub fn check_time(gas_limit: u64, timing: &Timing) -> Result<(), SlowBlocks> {
     let gas_limit_max = executable_gas(timing);
     if gas_limit <= gas_limit_max {
         return Ok(());
     }
+
     let slowest_ms = gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
     Err(SlowBlocks {
         gas_limit,
@@ -156,18 +165,19 @@ pub struct BlockLimits {
     pub gas_limit: u64,
     /// Largest encoded block without the epoch record that it may carry.
     pub max_block_bytes: u64,
-    /// Most bytes of logs in a block; `None` for chains of earlier releases: only gas bounds them.
+    /// Limit on the bytes of logs in a block. If `None`, as on chains of earlier releases, only gas
+    /// limits the logs.
     pub max_log_bytes: Option<u64>,
 }
 
-/// The largest record of the block log that a chain's limits permit, bytes by part.
+/// The size of the largest block record that a chain's limits permit, in bytes for each part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LargestRecord {
     /// The encoded block without its epoch record.
     pub block: u64,
-    /// The epoch record that it may carry.
+    /// The epoch record that the block may carry.
     pub epoch_record: u64,
-    /// The proof that it is final.
+    /// The proof that the block is final.
     pub proof: u64,
     /// Encoded logs.
     pub logs: u64,
@@ -193,12 +203,12 @@ impl LargestRecord {
     }
 }
 
-/// A chain whose limits permit a block that no node can store.
+/// The error for limits that permit a block which no node can store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Unstorable {
     /// The chain's limits.
     pub limits: BlockLimits,
-    /// Size of the chain's largest block, by part.
+    /// Size of the largest block record under these limits.
     pub needed: LargestRecord,
     /// Largest gas limit with the other limits as they are; `None` when there is none.
     pub gas_limit_max: Option<u64>,
@@ -206,11 +216,12 @@ pub struct Unstorable {
 
 impl std::fmt::Display for Unstorable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (limits, needed) = (&self.limits, &self.needed);
+        let limits = &self.limits;
+        let size = &self.needed;
         let logs = match limits.max_log_bytes {
             None => format!("{} gas / {LOG_GAS_PER_BYTE}", limits.gas_limit),
-            Some(most) => format!(
-                "the lesser of {} gas / {LOG_GAS_PER_BYTE} and maxLogBytes {most} with their frames",
+            Some(max_log_bytes) => format!(
+                "the lesser of {} gas / {LOG_GAS_PER_BYTE} and maxLogBytes {max_log_bytes} with their frames",
                 limits.gas_limit
             ),
         };
@@ -218,16 +229,18 @@ impl std::fmt::Display for Unstorable {
             f,
             "a block could be decided that no node can store: block {} + epoch record {} + proof {} + logs {} ({logs}) \
              + receipts and senders {} + prefix {} = {} bytes > {MAX_BLOCK_RECORD_BYTES} bytes of a record of the block log; ",
-            needed.block,
-            needed.epoch_record,
-            needed.proof,
-            needed.logs,
-            needed.receipts,
-            needed.prefix,
-            needed.total(),
+            size.block,
+            size.epoch_record,
+            size.proof,
+            size.logs,
+            size.receipts,
+            size.prefix,
+            size.total(),
         )?;
+
+        // The rest of the message suggests how to make the largest block fit.
         match self.gas_limit_max {
-            Some(most) => write!(f, "lower gasLimit to {most} or less")?,
+            Some(max_gas_limit) => write!(f, "lower gasLimit to {max_gas_limit} or less")?,
             None => write!(f, "lower axolotl.maxLogBytes")?,
         }
         if limits.max_log_bytes.is_none() {
@@ -241,68 +254,91 @@ impl std::fmt::Display for Unstorable {
 }
 
 impl BlockLimits {
-    /// Returns the largest record that a block can need.
+    /// Returns the size of the largest block record that these limits permit.
     pub fn largest_record(&self) -> LargestRecord {
-        // A log of t topics and d bytes of data costs 375 + 375 t + 8 d gas and takes at most
-        // 33 + 33 t + d bytes, so no log takes more than an eighth of its gas. Refunds do not change
-        // that: none exceeds what the refunded operation cost, so gas spent on logs is gas used.
-        let by_gas = self.gas_limit / LOG_GAS_PER_BYTE;
-        let logs = self.max_log_bytes.map_or(by_gas, |most| {
-            let count = (self.gas_limit / LOG_GAS).min(most / LOG_MIN_BYTES);
-            by_gas.min(most.saturating_add(count * LOG_OVERHEAD_BYTES))
-        });
-        // The gas that those logs leave can go into transactions that do nothing.
-        let rest = self.gas_limit - logs * LOG_GAS_PER_BYTE;
-        let transactions = rest / MIN_TRANSACTION_GAS + 1;
+        // Logs yield the most stored bytes for their gas, so the worst block spends its gas on them
+        // first. It spends the rest on the cheapest transactions, each of which adds a receipt.
+        let log_bytes = self.max_encoded_log_bytes();
+        let remaining_gas = self.gas_limit - log_bytes * LOG_GAS_PER_BYTE;
+        let transaction_count = remaining_gas / MIN_TRANSACTION_GAS + 1;
+
         LargestRecord {
             block: self.max_block_bytes,
             epoch_record: (MAX_RECORD_BYTES + RLP_HEAD_BYTES) as u64,
             proof: MAX_PROOF_BYTES as u64,
-            logs,
-            receipts: transactions.saturating_mul(RECEIPT_BYTES),
+            logs: log_bytes,
+            receipts: transaction_count.saturating_mul(RECEIPT_BYTES),
             prefix: BLOCK_RECORD_PREFIX_BYTES as u64,
         }
     }
 
-    fn fits(&self) -> bool {
+    /// Returns the most bytes that the encoded logs of one block can take.
+    fn max_encoded_log_bytes(&self) -> u64 {
+        // A log with t topics and d bytes of data costs 375 + 375 t + 8 d gas and takes at most
+        // 33 + 33 t + d bytes, so every byte costs at least 8 gas. Gas refunds do not change that,
+        // because no refund exceeds the cost of the operation that it refunds.
+        let bound_by_gas = self.gas_limit / LOG_GAS_PER_BYTE;
+        let Some(max_log_bytes) = self.max_log_bytes else {
+            return bound_by_gas;
+        };
+
+        // `maxLogBytes` counts only the content of logs. The encoding adds an overhead to each log.
+        let max_log_count = (self.gas_limit / LOG_GAS).min(max_log_bytes / LOG_MIN_BYTES);
+        let bound_by_size = max_log_bytes.saturating_add(max_log_count * LOG_OVERHEAD_BYTES);
+        bound_by_gas.min(bound_by_size)
+    }
+
+    fn fits_block_log(&self) -> bool {
         self.largest_record().total() <= MAX_BLOCK_RECORD_BYTES as u64
     }
 
-    /// Returns the bytes that a record has left for receipts, logs and senders; `None` where no block can need more.
+    /// Returns the bytes that a block record has left for receipts, logs and senders. Returns
+    /// `None` if these limits already ensure that every block fits.
     pub fn receipts_room(&self) -> Option<u64> {
-        let rest = LargestRecord {
+        if self.fits_block_log() {
+            return None;
+        }
+
+        let other_parts = LargestRecord {
             logs: 0,
             receipts: 0,
             ..self.largest_record()
         };
-        (!self.fits()).then(|| (MAX_BLOCK_RECORD_BYTES as u64).saturating_sub(rest.total()))
+        Some((MAX_BLOCK_RECORD_BYTES as u64).saturating_sub(other_parts.total()))
     }
 
     /// Checks that each block which these limits permit can be stored.
     ///
     /// # Errors
-    /// When one cannot, with the arithmetic and with the change that helps.
+    /// When one cannot. The error has the arithmetic, and the largest gas limit that would fit.
     pub fn check(&self) -> Result<LargestRecord, Unstorable> {
-        let needed = self.largest_record();
-        if self.fits() {
-            return Ok(needed);
-        }
-        // The size of a block only grows with its gas, so the largest gas limit is found by bisection.
-        let with = |gas_limit| Self { gas_limit, ..*self };
-        let (mut low, mut high) = (0, self.gas_limit);
-        while low + 1 < high {
-            let middle = low + (high - low) / 2;
-            if with(middle).fits() {
-                low = middle;
-            } else {
-                high = middle;
-            }
+        let largest_record = self.largest_record();
+        if self.fits_block_log() {
+            return Ok(largest_record);
         }
         Err(Unstorable {
             limits: *self,
-            needed,
-            gas_limit_max: (low > 0).then_some(low),
+            needed: largest_record,
+            gas_limit_max: self.largest_storable_gas_limit(),
         })
+    }
+
+    /// Returns the largest gas limit with which every block fits into the block log, given that
+    /// `self.gas_limit` is too high. Returns `None` if no gas limit is low enough.
+    fn largest_storable_gas_limit(&self) -> Option<u64> {
+        // A higher gas limit never makes the largest record smaller, so a binary search works.
+        let mut highest_fitting = 0;
+        let mut lowest_too_high = self.gas_limit;
+        while highest_fitting + 1 < lowest_too_high {
+            let gas_limit = highest_fitting + (lowest_too_high - highest_fitting) / 2;
+            let candidate = Self { gas_limit, ..*self };
+            if candidate.fits_block_log() {
+                highest_fitting = gas_limit;
+            } else {
+                lowest_too_high = gas_limit;
+            }
+        }
+        (highest_fitting > 0).then_some(highest_fitting)
     }
 }
 
@@ -319,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_gas_limit_is_what_a_round_has_time_for() {
+    fn the_default_gas_limit_is_the_gas_that_can_be_executed_in_one_round() {
         let timing = Timing::default();
         assert_eq!(execution_ms(&timing), 1_200);
         assert_eq!(executable_gas(&timing), DEFAULT_GAS_LIMIT);
@@ -349,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_decided_can_be_stored() {
+    fn limits_that_permit_an_unstorable_block_are_refused_with_the_largest_safe_gas_limit() {
         let default = Some(DEFAULT_MAX_LOG_BYTES);
         let table = [
             // gas limit, bytes of a block, bytes of logs, largest gas limit if refused
@@ -385,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_shows_the_arithmetic() {
+    fn the_error_for_an_unstorable_block_lists_the_size_of_each_part() {
         let error = limits(600_000_000, 2 << 20, None).check().unwrap_err();
         assert_eq!(
             error.to_string(),

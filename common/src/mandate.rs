@@ -1,7 +1,9 @@
-//! The authority whose directive a node last accepted, and when that stops counting.
+//! A node's record of the authority that it obeys, and the rule by which that authority lapses.
 //!
-//! A node that is still syncing takes former owners for the current ones. What they appoint there must not keep it from obeying the
-//! real registry later, so it lapses with them.
+//! A node that is still syncing takes former owners for the current ones, and so accepts an
+//! authority that they appoint. That appointment must not keep the node from obeying the real
+//! registry later. So it *lapses* when those owners are replaced, unless a record has *anchored* it
+//! on the chain.
 
 use std::io;
 
@@ -13,6 +15,7 @@ use crate::{authority::Authority, ids::Epoch, membership::ValidatorSet, mutant};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Unanchored {
     authority: Authority,
+    /// The first epoch of the owners who made the appointment.
     owners_since: Epoch,
 }
 
@@ -24,25 +27,31 @@ impl Unanchored {
             .is_some_and(|charter| charter.anchored == Some(self.authority))
     }
 
-    /// Returns whether the appointment has lapsed at a node with these validators, whose head was `certified` in that epoch.
-    ///
-    /// It takes a block of the later owners' validators. Before that, the appointee may be recovering the block that names them.
-    pub fn has_lapsed(&self, validators: &ValidatorSet, certified: Option<Epoch>) -> bool {
-        validators.charter().is_some_and(|charter| {
-            charter.owners_since > self.owners_since
-                && certified >= Some(charter.owners_since)
-                && !self.is_anchored(validators)
-                && !mutant!(AppointmentNeverLapses)
-        })
+    /// Returns whether the appointment has lapsed at a node with these validators.
+    /// `certified_epoch` is the epoch of the commit certificate of the node's head, if it has one.
+    pub fn has_lapsed(&self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> bool {
+        let Some(charter) = validators.charter() else {
+            return false;
+        };
+        let have_owners_changed = charter.owners_since > self.owners_since;
+
+        // The record that names the new owners is not enough: the appointed registry may still be
+        // recovering the block that carries it. Their validators must have decided a block.
+        let has_block_of_new_owners = certified_epoch >= Some(charter.owners_since);
+
+        have_owners_changed
+            && has_block_of_new_owners
+            && !self.is_anchored(validators)
+            && !mutant!(AppointmentNeverLapses)
     }
 }
 
-/// The right by which a node obeys a registry.
+/// The authority under which a node last accepted a registry's directive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Mandate {
     /// Generation of the registry's authority.
     pub generation: u64,
-    /// Its appointment, if that may lapse.
+    /// The authority's appointment, if it may still lapse.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
     pub unanchored: Option<Unanchored>,
 }
@@ -50,28 +59,33 @@ pub struct Mandate {
 impl Mandate {
     /// Returns the mandate of an authority that is appointed under these validators.
     pub fn of(authority: Authority, validators: &ValidatorSet) -> Self {
-        let charter = validators
+        // Only a generation above the one that the charter anchors can lapse.
+        let unanchored = validators
             .charter()
-            .filter(|charter| charter.generation() < authority.generation);
-        Self {
-            generation: authority.generation,
-            unanchored: charter.map(|charter| Unanchored {
+            .filter(|charter| charter.generation() < authority.generation)
+            .map(|charter| Unanchored {
                 authority,
                 owners_since: charter.owners_since,
-            }),
+            });
+
+        Self {
+            generation: authority.generation,
+            unanchored,
         }
     }
 
-    /// Returns the lowest generation that this mandate lets a node obey; see [`Unanchored::has_lapsed`].
-    pub fn lowest_obeyed(&self, validators: &ValidatorSet, certified: Option<Epoch>) -> u64 {
+    /// Returns the lowest generation that the node may obey: that of this mandate, or 0 once its
+    /// appointment [has lapsed](Unanchored::has_lapsed).
+    pub fn lowest_obeyed(&self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> u64 {
         match self.unanchored {
-            Some(appointment) if appointment.has_lapsed(validators, certified) => 0,
+            Some(appointment) if appointment.has_lapsed(validators, certified_epoch) => 0,
             _ => self.generation,
         }
     }
 }
 
-/// Writes the last field of a file, or nothing: without it, earlier releases can read the file.
+/// Writes an optional last field of a file. `None` takes no bytes, so that earlier releases, which
+/// lack the field, can still read the file.
 #[allow(clippy::ref_option, reason = "borsh passes a reference to the field")]
 pub(crate) fn write_tail<T: BorshSerialize>(
     tail: &Option<T>,
@@ -84,7 +98,8 @@ pub(crate) fn write_tail<T: BorshSerialize>(
 pub(crate) fn read_tail<T: BorshDeserialize>(reader: &mut impl io::Read) -> io::Result<Option<T>> {
     let mut rest = Vec::new();
     reader.read_to_end(&mut rest)?;
-    (!rest.is_empty())
-        .then(|| T::try_from_slice(&rest))
-        .transpose()
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    T::try_from_slice(&rest).map(Some)
 }

@@ -1,4 +1,8 @@
-//! Epochs: numbered validator sets in records signed by the authority.
+//! Epochs, which are numbered validator sets, and the records that define them.
+//!
+//! The [authority](crate::authority) signs each [`EpochRecord`] after the genesis. A record names
+//! the hash of the record that it *succeeds*, so the records form a chain of their own. The epoch
+//! *in force* is the one whose validators vote on the next block.
 
 mod check;
 mod lineage;
@@ -31,14 +35,14 @@ use crate::{
     short_form::{Form, Signable, Subject},
 };
 
-/// Largest record, in borsh encoding. Records are not part of the limit of a block's size.
+/// Limit on a record's borsh encoding. Records do not count towards the size limit of a block.
 pub const MAX_RECORD_BYTES: usize = 1 << 20;
 
-/// Largest draft of a recovery or forced record, in borsh encoding: with the authority's signature and an
-/// acknowledgement of each old and new validator it still fits into [`MAX_RECORD_BYTES`].
+/// Limit on the borsh encoding of a draft. It leaves room within [`MAX_RECORD_BYTES`] for the
+/// authority's signature, and for an acknowledgement by each old and new validator.
 pub const MAX_DRAFT_BYTES: usize = MAX_RECORD_BYTES - (64 << 10);
 
-/// Most validators in one epoch.
+/// Limit on the number of validators in one epoch.
 pub const MAX_MEMBERS: usize = 128;
 
 /// One validator of an epoch.
@@ -58,12 +62,12 @@ pub struct Member {
     pub node_id: NodeId,
     /// Key of the validator, which is also its libp2p identity.
     pub public_key: PublicKey,
-    /// Data directory of the validator: a member that comes back with another volume signs nothing.
+    /// ID of the validator's data directory. On any other volume, the validator signs nothing.
     pub volume_id: VolumeId,
 }
 
-/// How a record takes force.
-// Discriminants 7 and 8 are taken: they precede the kind of a record with owners (`owners::encoding`).
+/// The purpose of a record, which also determines how it takes effect.
+// Discriminants 7 and 8 are reserved: `owners::encoding` uses them to tag a record with owners.
 #[derive(
     Clone,
     Debug,
@@ -83,32 +87,35 @@ pub enum RecordKind {
     Genesis = 0,
     /// Carried in a block of the preceding epoch and finalised by that epoch's quorum.
     Planned = 1,
-    /// Signed after a seal, when the quorum was lost.
+    /// Replaces lost validators after the quorum was lost and enough survivors have sealed.
     Recovery = 2,
-    /// Signed at the request of an operator, who accepts that data may be lost.
+    /// A recovery with too few survivors, for which an operator accepts that data may be lost.
     Forced = 3,
-    /// Continues the chain from a snapshot file, with other validators, after all of them were lost
+    /// Continues the chain from a snapshot file with new validators, after all old ones were lost
     /// ([`check_restart`](crate::recovery::check_restart)).
     Restart = 4,
-    /// As a planned one, with the same members: activates a fork of Ethereum, or cancels that. Earlier releases do not know
-    /// this kind, so a block carries it as a request of another type.
+    /// A planned record that keeps the members, and activates an Ethereum fork or cancels its
+    /// activation. Earlier releases do not know this kind, so it has its own request type in a
+    /// block.
     Fork(ForkChange) = 5,
-    /// As a fork record, but about the parameters of the chain. It has a type of request of its own as well.
+    /// A planned record that keeps the members, and changes parameters of the chain. It too has its
+    /// own request type.
     Params(ParamsChange) = 6,
 }
 
 impl RecordKind {
-    /// Returns whether a record of this kind takes force without a block that carries it: when a quorum was lost.
+    /// Returns whether a record of this kind takes effect between two blocks. Such a record follows
+    /// the loss of a quorum, when no block could be finalised to carry it.
     pub fn stands_alone(&self) -> bool {
         matches!(self, Self::Recovery | Self::Forced | Self::Restart)
     }
 
-    /// Returns whether a record of this kind takes force through a block that carries it.
+    /// Returns whether a record of this kind takes effect through a block that carries it.
     pub fn is_planned(&self) -> bool {
         matches!(self, Self::Planned) || self.changes_rules()
     }
 
-    /// Returns whether a record of this kind changes the rules of blocks, and no validator.
+    /// Returns whether a record of this kind changes forks or parameters, and no validator.
     pub fn changes_rules(&self) -> bool {
         matches!(self, Self::Fork(_) | Self::Params(_))
     }
@@ -122,23 +129,23 @@ impl RecordKind {
     }
 }
 
-/// A numbered validator set.
+/// The definition of an epoch: a numbered validator set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct EpochRecord {
-    /// Number of the epoch: grows, is never reused, may leave gaps.
+    /// Number of the epoch. Numbers increase and are never reused, but may have gaps.
     pub number: Epoch,
-    /// How the record takes force.
+    /// The purpose of the record, and how it takes effect.
     pub kind: RecordKind,
     /// Hash of the preceding record; for the genesis, of the genesis document.
     pub succeeds: Hash,
-    /// Validators in list order, which is the order in which rounds pass from one to the next.
+    /// The validators, in the order in which leadership passes from one round to the next.
     pub members: Vec<Member>,
     /// The first block that this epoch votes on is above this height.
     pub base_height: Height,
-    /// A planned record is void from this height on.
+    /// The height from which no block may carry this planned record any more.
     pub expiry_height: Option<Height>,
-    /// What a recovery or forced record hands over from the lost epoch; of a restart it names the base alone. `None` in
-    /// all others.
+    /// The last block of the lost epoch, with the statements that justify it. Present only in
+    /// recovery, forced and restart records. A restart has no statements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<Box<Handover>>,
     /// The owners of the seats; `None` on a chain without owners.
@@ -158,6 +165,7 @@ impl BorshSerialize for EpochRecord {
             handover,
             ownership,
         } = self;
+
         BorshSerialize::serialize(number, writer)?;
         write_owned(ownership.as_deref(), kind, writer)?;
         let rest = (succeeds, members, base_height, expiry_height, handover);
@@ -171,6 +179,7 @@ impl BorshDeserialize for EpochRecord {
         let (ownership, kind) = read_owned(reader)?;
         let (succeeds, members, base_height, expiry_height, handover) =
             BorshDeserialize::deserialize_reader(reader)?;
+
         Ok(Self {
             number,
             kind,
@@ -209,12 +218,12 @@ impl EpochRecord {
         self.ownership.as_ref()?.charter.as_ref()
     }
 
-    /// Returns the length of the borsh encoding, bytes; see [`MAX_RECORD_BYTES`].
+    /// Returns the length of the borsh encoding in bytes; see [`MAX_RECORD_BYTES`].
     pub fn size(&self) -> usize {
         borsh::object_length(self).unwrap_or(usize::MAX)
     }
 
-    /// Returns what the authority signs, in either form.
+    /// Returns what the authority signs, in the long or the [short form](crate::short_form).
     pub fn signable(&self, chain: &ChainRef) -> Signable {
         Signable {
             subject: Subject::Record(*chain),
@@ -223,7 +232,8 @@ impl EpochRecord {
         }
     }
 
-    /// Whether the record switches its chain to the short form. It may have that form itself.
+    /// Returns whether the record enables the short form of signatures on its chain. Such a record
+    /// may already be signed in that form.
     pub fn adopts_short_form(&self) -> bool {
         let request = self.kind.params().and_then(ParamsChange::request);
         request.is_some_and(|request| request.values.short_signatures)
@@ -234,7 +244,7 @@ impl EpochRecord {
         sign_bytes(domain::RECORD, &(chain, self))
     }
 
-    /// Reads what [`Self::sign_bytes`] returns; `None` when it is something else.
+    /// Decodes the output of [`Self::sign_bytes`]. Returns `None` for any other message.
     pub fn from_sign_bytes(message: &[u8]) -> Option<(ChainRef, Self)> {
         let content = message.strip_prefix(domain::RECORD)?;
         <(ChainRef, Self)>::try_from_slice(content).ok()
@@ -275,21 +285,23 @@ pub struct SignedRecord {
     pub record: EpochRecord,
     /// The authority's signature over [`EpochRecord::signable`].
     pub signature: Signature,
-    /// Acknowledgements of the nodes that staged the draft of a recovery record; empty for all others. Not part of
-    /// the record's identity: a registry that takes over signs the same draft with other acknowledgements.
+    /// Acknowledgements of the nodes that staged the draft of a recovery or forced record. The
+    /// record's hash does not cover them, so a registry that takes over can sign the same draft
+    /// with other acknowledgements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acknowledgements: Vec<Acknowledgement>,
     /// The appointment of the authority that signed, unless that is the one in the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointment: Option<Box<Appointment>>,
-    /// Approvals of the record: by nodes that gain or leave a seat, and by holders of offline keys. Like the
-    /// acknowledgements no part of the record's identity.
+    /// Approvals by nodes that gain or leave a seat, by owners, and by holders of offline keys. The
+    /// record's hash does not cover them either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Approval>,
 }
 
 impl SignedRecord {
-    /// Returns whether the signature is that of this authority; see [`Authorities::signer`](crate::Authorities::signer).
+    /// Returns whether this key signed the record. Whether the key is a valid authority is decided
+    /// by [`Authorities::signer`](crate::Authorities::signer).
     pub fn verify(&self, chain: &ChainRef, authority: &PublicKey) -> bool {
         self.form(chain, authority).is_some()
     }
@@ -300,36 +312,53 @@ impl SignedRecord {
         signable.verify(authority, &self.signature)
     }
 
-    /// Returns whether other owners than those of `set` may have appointed the signer. A peer that relays such a record is at no
-    /// fault if its signature fails here.
+    /// Returns whether other owners than those of `set` may have appointed the signer. If so, this
+    /// node may be unable to verify a genuine record, and must not blame the peer that relayed it.
     pub fn may_have_other_owners(&self, set: &ValidatorSet) -> bool {
         self.appointment.is_some()
             && self.record.ownership.is_some()
             && self.record.succeeds != set.record_hash()
     }
 
-    /// Returns whether the parts that the authority's signature does not cover hold more signatures than there can be signers.
+    /// Returns whether the record has more approvals or acknowledgements than there can be signers.
     ///
-    /// Anybody can pad a genuine record with ten thousand of them, so ask this before verifying one from a peer. It is no rule of
-    /// validity: a padded record that is final stays final.
+    /// The authority's signature does not cover those lists, so anybody can pad a genuine record
+    /// with ten thousand signatures. Call this before verifying a record from a peer. Padding does
+    /// not make a record invalid: a padded record that is final stays final.
     pub fn is_padded(&self) -> bool {
-        let (approving, acknowledging) = match self.record.kind.stands_alone() {
-            // The new set is as large as the old one.
-            true if self.record.charter().is_none() => (0, 2 * self.record.members.len()),
-            // The validators of an adopted block may have to acknowledge too.
-            true => (0, 2 * self.record.members.len() + MAX_MEMBERS),
-            false => (2 * MAX_MEMBERS, 0),
+        let record = &self.record;
+
+        let max_node_approvals = if record.kind.stands_alone() {
+            0
+        } else {
+            2 * MAX_MEMBERS
         };
-        let owners = self.record.ownership.as_ref().map_or(0, |_| MAX_OWNERS);
-        self.approvals.len() > approving + owners + MAX_OFFLINE_KEYS
-            || self.acknowledgements.len() > acknowledging
+        let max_owner_approvals = if record.ownership.is_some() {
+            MAX_OWNERS
+        } else {
+            0
+        };
+        let max_approvals = max_node_approvals + max_owner_approvals + MAX_OFFLINE_KEYS;
+
+        // The old and the new set acknowledge a recovery, and they have the same size. Under a
+        // charter, the validators that voted on an adopted block may have to acknowledge it too.
+        let max_acknowledgements = if !record.kind.stands_alone() {
+            0
+        } else if record.charter().is_none() {
+            2 * record.members.len()
+        } else {
+            2 * record.members.len() + MAX_MEMBERS
+        };
+
+        self.approvals.len() > max_approvals
+            || self.acknowledgements.len() > max_acknowledgements
             || self
                 .appointment
                 .as_deref()
                 .is_some_and(Appointment::is_padded)
     }
 
-    /// Returns the length of the borsh encoding, bytes.
+    /// Returns the length of the borsh encoding in bytes.
     pub fn size(&self) -> usize {
         borsh::object_length(self).expect("counting bytes does not fail")
     }
@@ -368,8 +397,8 @@ impl BorshDeserialize for ValidatorSet {
 }
 
 impl ValidatorSet {
-    /// Creates the set that a record names. `members` is neither empty nor larger than [`MAX_MEMBERS`] in an accepted
-    /// record.
+    /// Creates the set that a record defines. The record's members are not checked here; see
+    /// [`check_members`].
     pub fn new(chain: &ChainRef, record: &EpochRecord, rule: QuorumRule) -> Self {
         Self {
             epoch: record.number,
@@ -414,7 +443,7 @@ impl ValidatorSet {
         self.rule.quorum(self.members.len())
     }
 
-    /// Returns the fewest validators without which there is no quorum.
+    /// Returns the smallest number of validators whose absence prevents a quorum: `n - q + 1`.
     pub fn blocking(&self) -> usize {
         self.len() - self.quorum() + 1
     }
@@ -448,8 +477,8 @@ impl ValidatorSet {
 
     /// Returns the fault model that validators enforce in a recovery of this epoch.
     pub fn fault_model(&self) -> FaultModel {
-        let chosen = self.ownership().and_then(Ownership::fault_model);
-        chosen
+        let owners_choice = self.ownership().and_then(Ownership::fault_model);
+        owners_choice
             .filter(|_| !mutant!(FaultModelIgnored))
             .unwrap_or_default()
     }
@@ -467,8 +496,9 @@ impl ValidatorSet {
 
     /// Returns the validators without the placeholders of vacant seats.
     pub fn occupants(&self) -> impl Iterator<Item = &Member> {
-        let members = self.members.iter();
-        members.filter(|member| !self.is_vacant(&member.public_key))
+        self.members
+            .iter()
+            .filter(|member| !self.is_vacant(&member.public_key))
     }
 
     /// Returns whether a validator's owner has revoked it.

@@ -1,7 +1,9 @@
-//! Safety rules that can be switched off, so that the simulator must find what each of them prevents.
+//! Switches that turn off one safety rule each, for mutation tests. With a rule turned off, the
+//! simulator must find the failure that the rule prevents.
 //!
-//! Only the packages in `mutants/` directories, which compile the sources of a crate once more, have this switch: they
-//! set `cfg(mutants)`. Everywhere else [`mutant!`](crate::mutant) is the constant `false`.
+//! The switches exist only in the packages in `mutants/` directories, which compile a crate's
+//! sources again with `cfg(mutants)`. Everywhere else [`mutant!`](crate::mutant) is the constant
+//! `false`.
 
 /// Returns whether a rule of the calling crate is switched off.
 #[cfg(not(mutants))]
@@ -55,9 +57,9 @@ macro_rules! mutants {
 
 #[cfg(mutants)]
 crate::mutants! {
-    /// A number may be as far above the last one as its signer wants.
+    /// An epoch number or a counter may exceed the last known one by any amount.
     NumbersJump,
-    /// A record that contradicts a chain ends the process, whatever else is wrong with the record.
+    /// A record that contradicts the chain stops the node, even if the record is invalid.
     ConflictFirst,
     /// A valid record that contradicts a chain is only refused, and the node goes on voting.
     ConflictIgnored,
@@ -65,11 +67,11 @@ crate::mutants! {
     ForcedUnfounded,
     /// A registry takes over without an appointment, although the genesis names offline keys.
     TakeOverUnappointed,
-    /// The counter of a start is bounded by the last one only, although the genesis names offline keys.
+    /// A start's counter is limited by the last accepted start, not by the authority's generation.
     StartsRatchet,
-    /// A record may leave the owners out.
+    /// A record may drop the owners of a chain that has some.
     OwnersDropped,
-    /// Any signature passes for the endorsement of a seat's owner.
+    /// Any signature is accepted as an endorsement by a seat's owner.
     EndorsementUnchecked,
     /// A record changes the owners' shares without their approval.
     OwnersNotAsked,
@@ -77,16 +79,16 @@ crate::mutants! {
     RecoveryMovesSeats,
     /// A revoked node gains a seat by its old endorsement.
     RevocationIgnored,
-    /// A record may leave a revocation out.
+    /// A record may drop an earlier revocation.
     RevocationDropped,
     /// An appointment holds without the approval of the current owners.
     AnybodyAppoints,
-    /// A node stays bound to the appointee of former owners.
+    /// A node keeps obeying an authority that former owners appointed.
     AppointmentNeverLapses,
-    /// A recovery is judged by `crash`, whatever the owners chose.
+    /// A recovery uses the `crash` fault model, whichever model the owners chose.
     FaultModelIgnored,
-    /// The authority's signature on a record passes for proof that an epoch has ended.
+    /// The authority's signature alone is accepted as proof that an epoch has ended.
     SignatureEndsEpoch,
-    /// A signature in the short form holds for any record of its number.
+    /// A signature in the short form is valid for any record with the same number.
     ShortFormWithoutDigest,
 }

@@ -1,4 +1,4 @@
-//! The height at which a chain begins.
+//! The *origin* of a chain: the height of its genesis block.
 
 use std::fmt;
 
@@ -7,12 +7,13 @@ use serde_json::Value;
 
 use crate::ids::Height;
 
-/// Highest origin. Heights stay exact as JavaScript numbers and as metrics.
+/// Highest origin. It keeps heights exact as 64-bit floats, which JavaScript and metrics use.
 pub const MAX_ORIGIN: u64 = 1 << 52;
 
-/// Height of a chain's genesis block: 0, or N+1 where the chain continues another one after its block N.
+/// Height of a chain's genesis block: 0, or N+1 if the chain continues another one after block N.
 ///
-/// Every node derives the genesis block from the genesis. It has no certificate and is in no block log.
+/// Every node derives the genesis block from the genesis document. That block has no certificate
+/// and is in no block log.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, utoipa::ToSchema,
 )]
@@ -28,8 +29,9 @@ impl Origin {
         Self(height)
     }
 
-    /// Reads the `number` of a genesis document or template as geth does: a JSON number, or a decimal or hexadecimal string.
-    /// Returns `None` for anything else, and above [`MAX_ORIGIN`].
+    /// Reads the `number` of a genesis document or template as geth does: a JSON number, or a
+    /// decimal or hexadecimal string. An absent or empty number is 0. Returns `None` for anything
+    /// else, and for a number above [`MAX_ORIGIN`].
     pub fn of_document(document: &Value) -> Option<Self> {
         let number = match &document["number"] {
             Value::Null => 0,
@@ -53,7 +55,8 @@ impl Origin {
         self.0.next()
     }
 
-    /// Returns whether a copy whose blocks start at `oldest` holds every block of the chain.
+    /// Returns whether a node or backup whose oldest block is `oldest` has every block of the
+    /// chain. It need not store the genesis block, which is derived.
     pub fn holds_all(self, oldest: Height) -> bool {
         oldest <= self.first_block()
     }
@@ -63,7 +66,7 @@ impl Origin {
         head.0.saturating_sub(self.0.0)
     }
 
-    /// Returns whether the chain begins at height 0. Stored and served JSON then omits the origin.
+    /// Returns whether the chain starts at height 0. Stored and served JSON then omits the origin.
     pub fn is_zero(&self) -> bool {
         *self == Self::ZERO
     }

@@ -1,8 +1,16 @@
-//! Owned seats: each seat belongs to an organisation, and passes only to a node that its owner has endorsed.
+//! Owned seats: each seat in the validator set belongs to an organisation, its *owner*, and passes
+//! only to a node that this owner has endorsed.
 //!
-//! Every record of a chain with owners lists them in full ([`Ownership`]), so a node that follows the records from the genesis
-//! knows the owners without any state. [`check_succession`] and [`check_consent`] depend on nothing but a record and its
-//! predecessor. They are rules of validity, which neither the authority's signature nor time overrides.
+//! - An [`Endorsement`] is an owner's signature that lets a node take one of its seats. A
+//!   [`Revocation`] withdraws it permanently.
+//! - An owner's [`Share`] is its name, its key and the number of its seats.
+//! - A *supermajority* is a group of owners that hold more than two thirds of the seats.
+//! - The [`Charter`] holds further rules that the owners may opt in to.
+//!
+//! Every epoch record of a chain with owners lists them in full ([`Ownership`]), so a node that
+//! follows the records from the genesis knows the owners without any state. [`check_succession`]
+//! and [`check_consent`] depend on nothing but a record and its predecessor. They are rules of
+//! validity, which neither the authority's signature nor the passing of time overrides.
 
 mod charter;
 mod encoding;
@@ -34,9 +42,11 @@ use crate::{
     quorum::QuorumRule,
 };
 
-/// Most owners of a chain. With [`MAX_REVOKED`] it keeps their part of a record at about a quarter of its limit.
+/// Limit on the owners of a chain. Together with [`MAX_REVOKED`], it keeps the owners' part of a
+/// record at about a quarter of the record's size limit.
 pub const MAX_OWNERS: usize = 64;
-/// Most nodes that one owner key revokes. A new key voids all endorsements of the old one, and starts with an empty list.
+/// Limit on the nodes that one owner key may revoke. A new key voids all endorsements of the old
+/// key, and so starts with an empty list.
 pub const MAX_REVOKED: usize = 32;
 
 /// Name of an owner, such as `acme`. It has the form of a node's label.
@@ -55,7 +65,7 @@ pub const MAX_REVOKED: usize = 32;
 )]
 pub struct OwnerName(NodeId);
 
-/// A text is not the name of an owner.
+/// The error for a text that is not a valid [`OwnerName`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "owner name: {text:?} is not 1 to {} characters of a-z, 0-9 and '-', with a letter first",
@@ -87,9 +97,9 @@ impl fmt::Display for OwnerName {
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 pub struct Owner {
-    /// Its name.
+    /// Name of the owner.
     pub name: OwnerName,
-    /// Its owner key.
+    /// The key with which the owner signs endorsements, revocations and approvals.
     pub key: PublicKey,
     /// Nodes whose endorsements by this key are void, in the order of their revocation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -131,7 +141,8 @@ pub enum Tenure {
     Held,
     /// The member gains the seat. The signature is that of the owner's [`Endorsement`].
     Endorsed(Signature),
-    /// No node holds the seat. The member is a [`placeholder`], which counts in the quorum arithmetic and never votes.
+    /// No node holds the seat. The member is a [`placeholder`], which counts towards the size of
+    /// the validator set and never votes.
     Vacant,
 }
 
@@ -140,9 +151,9 @@ pub enum Tenure {
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 pub struct OwnedSeat {
-    /// Its owner.
+    /// The owner of the seat.
     pub owner: OwnerName,
-    /// The member's right to it.
+    /// The member's right to the seat.
     pub tenure: Tenure,
 }
 
@@ -151,9 +162,9 @@ pub struct OwnedSeat {
 pub struct Share {
     /// Name of the owner.
     pub name: OwnerName,
-    /// Its owner key.
+    /// The owner's key.
     pub key: PublicKey,
-    /// Its seats, vacant ones included.
+    /// Number of the owner's seats, vacant ones included.
     pub seats: usize,
 }
 
@@ -162,13 +173,14 @@ pub struct Share {
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 pub struct Ownership {
-    /// The owners. One without a seat may endorse nodes, and has no say.
+    /// The owners. An owner without a seat may endorse nodes, but its approval has no weight.
     pub owners: Vec<Owner>,
-    /// One seat for each member, in list order.
+    /// One seat for each member, in the order of the members.
     pub seats: Vec<OwnedSeat>,
-    /// The rules that the owners have opted in to, if they have.
+    /// The charter, if the owners have opted in to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    // `encoding` writes it, so that records without it keep their bytes.
+    // The `encoding` module writes this field separately, so that the signed bytes of records
+    // without a charter do not change.
     #[borsh(skip)]
     pub charter: Option<Charter>,
 }
@@ -189,7 +201,7 @@ impl Ownership {
         self.seats.iter().filter(|seat| seat.owner == *name).count()
     }
 
-    /// Returns the owners' shares, by name. Changing them takes the owners' consent.
+    /// Returns the owners' shares, sorted by name. Changing them needs the owners' consent.
     pub fn shares(&self) -> Vec<Share> {
         let share = |owner: &Owner| Share {
             name: owner.name.clone(),
@@ -211,18 +223,24 @@ impl Ownership {
         self.charter.iter().flat_map(|charter| &charter.barred)
     }
 
-    /// Returns whether a node that last belonged to `holder` is barred. An owner can revoke any key, so only the holder's word counts.
-    pub fn bars(&self, node: &PublicKey, holder: Option<&OwnerName>) -> bool {
-        self.barred().any(|key| key == node)
-            || holder
-                .and_then(|name| self.owner(name))
-                .is_some_and(|owner| owner.has_revoked(node))
+    /// Returns whether a node is barred, either by the charter or by a revocation of `last_owner`,
+    /// the owner to which the node last belonged.
+    ///
+    /// Revocations by other owners do not count. An owner can sign a revocation of any key, and
+    /// could otherwise bar the nodes of others.
+    pub fn bars(&self, node: &PublicKey, last_owner: Option<&OwnerName>) -> bool {
+        if self.barred().any(|key| key == node) {
+            return true;
+        }
+        last_owner
+            .and_then(|name| self.owner(name))
+            .is_some_and(|owner| owner.has_revoked(node))
     }
 
-    /// Checks that the quorum rule can keep the promise of the fault model.
+    /// Checks that the quorum rule is strong enough for the fault model.
     ///
     /// # Errors
-    /// When it cannot.
+    /// When the fault model is Byzantine, but a simple majority is a quorum.
     pub fn check_quorum(&self, rule: QuorumRule) -> Result<(), OwnerFault> {
         match (self.fault_model(), rule) {
             (Some(FaultModel::Byzantine), QuorumRule::Majority) => Err(OwnerFault::MajorityQuorum),
@@ -235,7 +253,8 @@ impl Ownership {
         Some(self.charter.as_ref()?.fault_model)
     }
 
-    /// Returns the ownership of a next epoch with the same members.
+    /// Returns the ownership for a next epoch with the same members, in which every occupied seat
+    /// is [`Tenure::Held`].
     #[must_use]
     pub fn continued(&self) -> Self {
         let mut next = self.clone();
@@ -247,12 +266,14 @@ impl Ownership {
         next
     }
 
-    /// Returns how many seats' owners must approve a decision: more than two thirds, under either quorum rule.
+    /// Returns the number of seats whose owners must approve a decision: more than two thirds,
+    /// under either quorum rule.
     pub fn supermajority(&self) -> usize {
         2 * self.seats.len() / 3 + 1
     }
 
-    /// Checks that the owners of a supermajority of the seats approve a decision. Only the first approval of each key is verified.
+    /// Checks that the owners of a supermajority of the seats approve a decision. Only the first
+    /// approval with each owner's key is verified, which bounds the number of signature checks.
     ///
     /// # Errors
     /// [`OwnerFault::NotApproved`].
@@ -262,20 +283,31 @@ impl Ownership {
         decision: &Decision,
         approvals: &[Approval],
     ) -> Result<(), OwnerFault> {
-        let approves = |owner: &&Owner| {
-            let first = approvals.iter().find(|approval| approval.key == owner.key);
-            first.is_some_and(|approval| approval.verify(chain, decision))
+        let has_approved = |owner: &&Owner| {
+            approvals
+                .iter()
+                .find(|approval| approval.key == owner.key)
+                .is_some_and(|approval| approval.verify(chain, decision))
         };
-        let approving = self.owners.iter().filter(approves);
-        let have = approving.map(|owner| self.seats_of(&owner.name)).sum();
+        let approving_seats: usize = self
+            .owners
+            .iter()
+            .filter(has_approved)
+            .map(|owner| self.seats_of(&owner.name))
+            .sum();
+
         let needed = self.supermajority();
-        match have >= needed {
-            true => Ok(()),
-            false => Err(OwnerFault::NotApproved { have, needed }),
+        if approving_seats < needed {
+            return Err(OwnerFault::NotApproved {
+                have: approving_seats,
+                needed,
+            });
         }
+        Ok(())
     }
 
-    /// Checks what does not depend on a preceding epoch: the bounds, distinct owners, and an owner for each member.
+    /// Checks the rules that do not depend on a preceding epoch: the size limits, that owners are
+    /// distinct, and that each member has an owner.
     ///
     /// # Errors
     /// The first fault found.
@@ -283,42 +315,52 @@ impl Ownership {
         if self.owners.len() > MAX_OWNERS {
             return Err(OwnerFault::TooManyOwners);
         }
-        let mut names = BTreeSet::new();
-        // A node approves records by itself, so its key must not count as an owner's.
-        let mut keys: BTreeSet<_> = members.iter().map(|member| member.public_key).collect();
+
+        // No owner may use a validator's key. Nodes sign approvals of records automatically, and
+        // those would then count as the owner's approvals.
+        let mut used_keys: BTreeSet<_> = members.iter().map(|member| member.public_key).collect();
+        let mut owner_names = BTreeSet::new();
         for Owner { name, key, revoked } in &self.owners {
-            // Borsh reads any text as a name.
+            // Borsh decodes any string as a name, so the syntax of the name is checked here.
             if name.0.as_str().parse::<NodeId>().is_err() {
                 return Err(OwnerFault::Name);
             }
+
             let owner = name.clone();
-            if !(names.insert(name) && keys.insert(*key)) {
+            let is_distinct = owner_names.insert(name) && used_keys.insert(*key);
+            if !is_distinct {
                 return Err(OwnerFault::Shared { owner });
             }
             if revoked.len() > MAX_REVOKED {
                 return Err(OwnerFault::TooManyRevoked { owner });
             }
         }
-        let is_owned = |seat: &OwnedSeat| names.contains(&seat.owner);
-        match self.seats.len() == members.len() && self.seats.iter().all(is_owned) {
-            true => Ok(()),
-            false => Err(OwnerFault::Unowned),
+
+        let has_known_owner = |seat: &OwnedSeat| owner_names.contains(&seat.owner);
+        let is_every_member_owned =
+            self.seats.len() == members.len() && self.seats.iter().all(has_known_owner);
+        if !is_every_member_owned {
+            return Err(OwnerFault::Unowned);
         }
+        Ok(())
     }
 }
 
-/// Returns the member that stands for a seat which the successor of the record `succeeds` leaves vacant. Its key is a hash, so
-/// nobody can sign with it.
-pub fn placeholder(succeeds: &Hash, position: usize) -> Member {
-    let mut hash = Hash::sha256(format!("axolotl vacant seat {succeeds} {position}").as_bytes());
-    // Peer ids are derived from validators' keys, and need a point on the curve.
+/// Returns the member that stands in for a seat which a record leaves vacant. `predecessor` is the
+/// hash of the preceding record. The member's public key is a hash, so nobody can sign with it.
+pub fn placeholder(predecessor: &Hash, position: usize) -> Member {
+    let mut hash = Hash::sha256(format!("axolotl vacant seat {predecessor} {position}").as_bytes());
+
+    // A peer id is derived from each validator's key, which fails unless the key is a point on the
+    // Ed25519 curve. Hash again until it is one.
     while ed25519_dalek::VerifyingKey::from_bytes(&hash.0).is_err() {
         hash = Hash::sha256(&hash.0);
     }
+
     let label = format!("vacant-{}", hex::encode(&hash.0[..4]));
     Member {
         node_id: label.parse().expect("a word and hex digits form a label"),
         public_key: PublicKey(hash.0),
-        volume_id: VolumeId(std::array::from_fn(|place| hash.0[place])),
+        volume_id: VolumeId(std::array::from_fn(|index| hash.0[index])),
     }
 }

@@ -1,7 +1,10 @@
-//! Parameters of a chain that a record can change: its limits, block intervals, fees and permissions.
+//! Chain parameters: the limits, block intervals, fees and permissions that can change while a
+//! chain runs.
 //!
-//! The genesis gives their first values. A planned record with a [`ParamsChange`] names new ones, and a block carries it like
-//! any other record. The [`ParamsSchedule`] follows from the blocks alone, as that of the [forks](crate::forks) does.
+//! The genesis sets their first values. An epoch record with a [`ParamsChange`], called a
+//! *parameter record*, sets new ones, and a block carries it like any other planned record. The
+//! [`ParamsSchedule`] says which values apply at which height. Like the schedule of the
+//! [forks](crate::forks), it is derived from the blocks alone.
 
 mod administrators;
 mod check;
@@ -29,15 +32,16 @@ use crate::{
     short_form::SHORT_FORM_VERSION,
 };
 
-/// Version of the parameter records that this release follows. Releases without them announce 0.
+/// Newest version of parameter records that this release supports. Releases without parameter
+/// records announce 0.
 pub const PARAMS_VERSION: u32 = 4;
 
-/// The parameters that one block follows.
+/// The values of all chain parameters that apply to one block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChainParams {
     /// Gas limit of a block.
     pub gas_limit: u64,
-    /// Largest encoded block without its record, bytes.
+    /// Largest encoded block, bytes, not counting the epoch record that it may carry.
     pub max_block_bytes: u64,
     /// Largest encoded transaction, bytes.
     pub max_transaction_bytes: u64,
@@ -45,7 +49,8 @@ pub struct ChainParams {
     pub max_code_bytes: u64,
     /// Lowest base fee, wei. At 0 gas is free.
     pub base_fee_floor: u64,
-    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. Without one, EIP-1559 has no upper bound.
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. If absent, the base fee of
+    /// EIP-1559 has no upper bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub max_base_fee_multiple: Option<NonZeroU64>,
@@ -53,7 +58,7 @@ pub struct ChainParams {
     pub min_block_interval_ms: u64,
     /// Interval at which an idle chain makes an empty block, milliseconds.
     pub empty_block_interval_ms: u64,
-    /// Receives base fees, tips and the reward. Without one, base fees are burned.
+    /// The account that receives base fees, tips and the reward. If absent, base fees are burned.
     pub fee_recipient: Option<AccountAddress>,
     /// Ether that each block creates for its `miner`.
     pub block_reward: Wei,
@@ -85,13 +90,20 @@ impl Default for ChainParams {
 }
 
 impl ChainParams {
-    /// Returns the parameters that a chain begins with. The gas limit is 0 in a document that the ledger refuses.
+    /// Returns the parameters that a chain starts with. A missing or malformed gas limit is
+    /// returned as 0; the ledger refuses such a document.
     pub fn of_genesis(document: &GenesisDocument) -> Self {
-        let (axolotl, default) = (document.axolotl(), Self::default());
-        let gas_limit = document.value().get("gasLimit");
-        let gas_limit = gas_limit.and_then(|value| values::Quantity::deserialize(value).ok());
+        let axolotl = document.axolotl();
+        let default = Self::default();
+        let gas_limit = document
+            .value()
+            .get("gasLimit")
+            .and_then(|value| values::Quantity::deserialize(value).ok())
+            .and_then(|quantity| u64::try_from(quantity.0).ok())
+            .unwrap_or(0);
+
         Self {
-            gas_limit: gas_limit.map_or(0, |gas| u64::try_from(gas.0).unwrap_or(0)),
+            gas_limit,
             max_block_bytes: axolotl.max_block_bytes,
             max_transaction_bytes: axolotl
                 .max_transaction_bytes
@@ -108,7 +120,8 @@ impl ChainParams {
         }
     }
 
-    /// Returns these parameters with the values that an update names.
+    /// Returns these parameters with an update applied. No update can switch permissions or short
+    /// signatures off.
     #[must_use]
     pub fn updated(&self, new: &ParamsUpdate) -> Self {
         Self {
@@ -137,7 +150,7 @@ impl ChainParams {
         }
     }
 
-    /// Returns the base fee nearest to `fee` that a block may have.
+    /// Clamps a base fee to the range between the floor and its highest allowed multiple.
     pub fn clamp_base_fee(&self, fee: u64) -> u64 {
         let multiple = self.max_base_fee_multiple.map_or(u64::MAX, NonZeroU64::get);
         fee.clamp(
@@ -157,18 +170,19 @@ impl ChainParams {
         }
     }
 
-    /// Returns the timing of a genesis with these block intervals.
-    pub fn timing(&self, of_genesis: &Timing) -> Timing {
+    /// Returns the timing of the genesis, with its block intervals replaced by these parameters.
+    pub fn timing(&self, genesis_timing: &Timing) -> Timing {
         Timing {
             min_block_interval_ms: self.min_block_interval_ms,
             empty_block_interval_ms: self.empty_block_interval_ms,
-            ..of_genesis.clone()
+            ..genesis_timing.clone()
         }
     }
 
     /// Returns each parameter's name and value as the command line writes them.
     pub fn entries(&self) -> Vec<(Param, String)> {
-        let all = ParamsUpdate {
+        // Reuse the formatting of an update, by building one that sets every value.
+        let full_update = ParamsUpdate {
             gas_limit: Some(self.gas_limit),
             max_block_bytes: Some(self.max_block_bytes),
             max_transaction_bytes: Some(self.max_transaction_bytes),
@@ -181,18 +195,21 @@ impl ChainParams {
             block_reward: Some(self.block_reward),
             ..ParamsUpdate::default()
         };
-        let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
-        let mut entries = all.entries();
-        entries.push((Param::Permissions, switch(self.permissions)));
-        entries.push((Param::ShortSignatures, switch(self.short_signatures)));
+        let mut entries = full_update.entries();
+
+        // An update cannot express that a switch is off, so the switches are formatted here.
+        let on_or_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
+        entries.push((Param::Permissions, on_or_off(self.permissions)));
+        entries.push((Param::ShortSignatures, on_or_off(self.short_signatures)));
         entries
     }
 
-    /// Returns the values that differ from those of `before`: `gas-limit=30000000 permissions=on`.
+    /// Formats the values that differ from those of `before`: `gas-limit=30000000 permissions=on`.
     pub fn changes_from(&self, before: &Self) -> String {
-        let (mut entries, before) = (self.entries(), before.entries());
-        entries.retain(|entry| !before.contains(entry));
-        assignments(&entries)
+        let mut entries = self.entries();
+        let entries_before = before.entries();
+        entries.retain(|entry| !entries_before.contains(entry));
+        format_assignments(&entries)
     }
 }
 
@@ -237,7 +254,7 @@ pub enum Param {
     ShortSignatures,
 }
 
-/// New values for some parameters; the others keep theirs.
+/// New values for some parameters. An omitted parameter keeps its value.
 #[derive(
     Clone,
     Debug,
@@ -269,7 +286,8 @@ pub struct ParamsUpdate {
     pub base_fee_floor: Option<u64>,
     /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, and 0 removes the bound.
     #[serde(skip_serializing_if = "Option::is_none")]
-    // `ParamsChange` encodes it, so that records without it keep their bytes.
+    // `ParamsChange` encodes this field separately, so that the signed bytes of records that lack
+    // the field do not change. The same applies to the other fields that borsh skips.
     #[borsh(skip)]
     pub max_base_fee_multiple: Option<u64>,
     /// Minimum time between two blocks, milliseconds.
@@ -278,7 +296,7 @@ pub struct ParamsUpdate {
     /// Interval of empty blocks, milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty_block_interval_ms: Option<u64>,
-    /// Receives fees and the reward; the zero address removes the recipient.
+    /// The account that receives fees and the reward; the zero address removes the recipient.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fee_recipient: Option<AccountAddress>,
     /// Ether that each block creates.
@@ -287,33 +305,34 @@ pub struct ParamsUpdate {
     /// Switches permissions on, with this account as their administrator.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permissions_administrator: Option<AccountAddress>,
-    /// Switches permissions on with these administrators, or replaces administrators, which needs owners or offline keys. It takes
+    /// Switches permissions on with these administrators. If permissions are already on, it
+    /// replaces administrators, which needs the approval of owners or offline keys. It takes
     /// precedence over `permissions_administrator`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
     pub administrators: Option<Administrators>,
-    /// Switches short signatures on, for good.
+    /// Switches short signatures on, permanently.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[borsh(skip)]
     pub short_signatures: bool,
 }
 
 impl ParamsUpdate {
-    /// Returns whether the update decides who gets ether or who may transact. Where a chain has offline keys, only their
-    /// approval justifies that.
+    /// Returns whether the update decides who gets ether or who may transact. On a chain with
+    /// offline keys, such an update always needs their approval.
     pub fn needs_approval(&self) -> bool {
         self.fee_recipient.is_some() || self.block_reward.is_some() || self.roles().is_some()
     }
 
-    /// Returns the roles that the update changes, in either form.
+    /// Returns the update's change of administrators, from whichever of the two fields is set.
     pub fn roles(&self) -> Option<Administrators> {
-        let first = |account| Administrators {
+        let grant_only = |account| Administrators {
             grant: vec![account],
             revoke: Vec::new(),
         };
         self.administrators
             .clone()
-            .or(self.permissions_administrator.map(first))
+            .or(self.permissions_administrator.map(grant_only))
     }
 
     /// Returns the name and value of each parameter that is set, as the command line writes them.
@@ -328,7 +347,8 @@ impl ParamsUpdate {
             multiple => multiple.to_string(),
         });
         let reward = self.block_reward.map(|wei| format!("{wei}wei"));
-        let all = [
+
+        let optional_entries = [
             (Param::GasLimit, number(self.gas_limit, "")),
             (Param::MaxBlockBytes, number(self.max_block_bytes, "")),
             (
@@ -357,8 +377,8 @@ impl ParamsUpdate {
                 self.short_signatures.then(|| "on".to_owned()),
             ),
         ];
-        let named = all.into_iter();
-        named
+        optional_entries
+            .into_iter()
             .filter_map(|(param, value)| Some((param, value?)))
             .collect()
     }
@@ -366,13 +386,15 @@ impl ParamsUpdate {
 
 impl fmt::Display for ParamsUpdate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&assignments(&self.entries()))
+        f.write_str(&format_assignments(&self.entries()))
     }
 }
 
-fn assignments(entries: &[(Param, String)]) -> String {
-    let all = entries
+/// Formats entries as `name=value`, separated by spaces.
+fn format_assignments(entries: &[(Param, String)]) -> String {
+    let assignments: Vec<String> = entries
         .iter()
-        .map(|(param, value)| format!("{param}={value}"));
-    all.collect::<Vec<_>>().join(" ")
+        .map(|(param, value)| format!("{param}={value}"))
+        .collect();
+    assignments.join(" ")
 }

@@ -8,11 +8,11 @@ use crate::{
     membership::SignedRecord,
 };
 
-/// Proof that a block is final. The proof is stored beside the block: nodes may hold different proofs for the same
-/// block.
+/// Proof that a block is final. It is stored beside the block and not in it, because nodes may hold
+/// different proofs for the same block.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum BlockProof {
-    /// A quorum of the epoch that governs the block's height has decided it.
+    /// A quorum of validators has precommitted the block.
     Certificate(CommitCertificate),
     /// The block was adopted: it is the base of this recovery or forced record.
     Record(Box<SignedRecord>),
@@ -27,11 +27,16 @@ impl BlockProof {
         }
     }
 
-    /// Returns the hash of the block; `None` when the record hands over nothing, and so proves nothing.
+    /// Returns the hash of the block, or `None` for a record without a handover, which proves
+    /// nothing.
     pub fn block(&self) -> Option<Hash> {
         match self {
             Self::Certificate(certificate) => Some(certificate.block),
-            Self::Record(signed) => signed.record.handover.as_ref().map(|h| h.base),
+            Self::Record(signed) => signed
+                .record
+                .handover
+                .as_ref()
+                .map(|handover| handover.base),
         }
     }
 
@@ -51,7 +56,7 @@ impl BlockProof {
         }
     }
 
-    /// Returns the approximate size, bytes.
+    /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Certificate(certificate) => 64 + 96 * certificate.signatures.len(),

@@ -1,7 +1,8 @@
-//! Proposals: the records that change owners, forks or parameters, as opposed to those that heal.
+//! Governance proposals: the epoch records that change owners, forks or parameters, as opposed to
+//! those that replace failed validators. They are unrelated to the block proposals of consensus.
 //!
-//! Only the newest proposal waits for a block. Validators, the registry and the approvers' tools all read one from the record and
-//! its predecessor alone.
+//! Only the newest proposal waits for a block to carry it. Validators, the registry and the
+//! approvers' tools all derive what it asks for from the record and its predecessor alone.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +13,16 @@ use crate::{
     forks::ForkChange,
     ids::ChainRef,
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
-    owners::{Ownership, Share, deciders},
+    owners::{Charter, Ownership, Share, deciders},
     params::ParamsChange,
     text::printable,
 };
 
-/// What a proposal asks for. It stays the same when the proposal is issued again with other validators.
+/// The change that a proposal asks for. It stays the same when the proposal is issued again with
+/// other validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Motion {
-    /// Other owners, seats or rules for them.
+    /// A change of the owners, their seats or their charter.
     Owners {
         /// The shares afterwards.
         shares: Vec<Share>,
@@ -34,17 +36,19 @@ pub enum Motion {
 }
 
 impl Motion {
-    /// Asks for nothing, and so ends the proposals before it.
+    /// The proposal that changes nothing, and only supersedes the proposals before it.
     pub const WITHDRAWAL: Self = Self::Params(ParamsChange::Withdraw);
 
-    /// Returns the motion of a record that succeeds `old`; `None` if the record is no proposal.
+    /// Returns the change that a record proposes as the successor of `old`; `None` if the record is
+    /// not a proposal.
     pub fn of(old: &ValidatorSet, record: &EpochRecord) -> Option<Self> {
         match &record.kind {
             RecordKind::Fork(change) => Some(Self::Fork(*change)),
             RecordKind::Params(change) => Some(Self::Params(change.clone())),
-            RecordKind::Planned => deciders(old, record)
-                .and(record.ownership.as_deref())
-                .map(Self::from),
+            // A planned record is a proposal only if owners must approve it.
+            RecordKind::Planned if deciders(old, record).is_some() => {
+                record.ownership.as_deref().map(Self::from)
+            }
             _ => None,
         }
     }
@@ -59,7 +63,7 @@ impl From<&Ownership> for Motion {
     }
 }
 
-/// Returns the owners by name, then the offline keys, whose approval of a record is valid.
+/// Returns who has validly approved a record: the names of owners, followed by offline keys.
 pub fn approvers(
     chain: &ChainRef,
     offline: Option<&OfflineKeys>,
@@ -68,75 +72,124 @@ pub fn approvers(
 ) -> Vec<String> {
     let record = &signed.record;
     let decision = match record.kind {
+        // The approvers of a forced recovery do not sign the record. They accept data loss in the
+        // epoch that governs the survivor with the highest head.
         RecordKind::Forced => {
-            let statements = record
+            let highest_survivor = record
                 .handover
                 .iter()
-                .flat_map(|handover| &handover.statements);
-            let top = statements.max_by_key(|signed| signed.statement.head);
-            Decision::DataLoss {
-                epoch: top.map_or(old.epoch(), |top| top.statement.governing),
-            }
+                .flat_map(|handover| &handover.statements)
+                .max_by_key(|survivor| survivor.statement.head);
+            let epoch =
+                highest_survivor.map_or(old.epoch(), |survivor| survivor.statement.governing);
+            Decision::DataLoss { epoch }
         }
         _ => Decision::Record {
             hash: record.hash(chain),
         },
     };
+
     let owners = deciders(old, record).or(old.ownership());
-    names(
-        chain,
-        (owners, decision),
-        (offline, decision),
-        &signed.approvals,
-    )
+    let approvals = &signed.approvals;
+    let mut names = approving_owners(chain, owners, &decision, approvals);
+    names.extend(approving_offline_keys(chain, offline, &decision, approvals));
+    names
 }
 
-/// As [`approvers`], for an appointment under these owners.
+/// Returns who has validly approved an appointment: the names of owners of `set`, followed by
+/// offline keys.
 pub fn appointers(
     chain: &ChainRef,
     offline: Option<&OfflineKeys>,
     set: &ValidatorSet,
     appointment: &Appointment,
 ) -> Vec<String> {
-    let of_holders = appointment.decision();
-    let of_owners = set.charter().map_or(of_holders, |charter| {
-        appointment.decision_of_owners(charter)
-    });
-    names(
+    // Under a charter, the owners sign a different decision than the holders of offline keys: it
+    // also identifies the set of owners that makes the appointment.
+    let offline_decision = appointment.decision();
+    let owners_decision = match set.charter() {
+        Some(charter) => appointment.decision_of_owners(charter),
+        None => offline_decision,
+    };
+
+    let approvals = &appointment.approvals;
+    let mut names = approving_owners(chain, set.ownership(), &owners_decision, approvals);
+    names.extend(approving_offline_keys(
         chain,
-        (set.ownership(), of_owners),
-        (offline, of_holders),
-        &appointment.approvals,
-    )
+        offline,
+        &offline_decision,
+        approvals,
+    ));
+    names
 }
 
-fn names(
+fn approving_owners(
     chain: &ChainRef,
-    (owners, of_owners): (Option<&Ownership>, Decision),
-    (offline, of_holders): (Option<&OfflineKeys>, Decision),
+    ownership: Option<&Ownership>,
+    decision: &Decision,
     approvals: &[Approval],
 ) -> Vec<String> {
-    let approves = |key: &PublicKey, decision| {
-        let first = approvals.iter().find(|approval| approval.key == *key);
-        first.is_some_and(|approval| approval.verify(chain, decision))
-    };
-    let owners = owners
+    ownership
         .into_iter()
-        .flat_map(|owned| &owned.owners)
-        .filter(|owner| approves(&owner.key, &of_owners));
-    let holders = offline
+        .flat_map(|ownership| &ownership.owners)
+        .filter(|owner| has_approved(chain, &owner.key, decision, approvals))
+        .map(|owner| owner.name.to_string())
+        .collect()
+}
+
+fn approving_offline_keys(
+    chain: &ChainRef,
+    offline: Option<&OfflineKeys>,
+    decision: &Decision,
+    approvals: &[Approval],
+) -> Vec<String> {
+    offline
         .into_iter()
         .flat_map(|offline| &offline.keys)
-        .filter(|key| approves(key, &of_holders));
-    owners
-        .map(|owner| owner.name.to_string())
-        .chain(holders.map(ToString::to_string))
+        .filter(|key| has_approved(chain, key, decision, approvals))
+        .map(ToString::to_string)
         .collect()
+}
+
+/// Returns whether the first approval with this key is a valid signature of the decision.
+fn has_approved(
+    chain: &ChainRef,
+    key: &PublicKey,
+    decision: &Decision,
+    approvals: &[Approval],
+) -> bool {
+    approvals
+        .iter()
+        .find(|approval| approval.key == *key)
+        .is_some_and(|approval| approval.verify(chain, decision))
 }
 
 /// Describes all that a record changes, in one line for people.
 pub fn describe(old: &ValidatorSet, record: &EpochRecord) -> String {
-    let mut parts = Vec::from_iter(match &record.kind {
+    let mut parts = Vec::from_iter(describe_kind(&record.kind));
+
+    if let Some(new) = record.ownership.as_deref() {
+        let old_shares = old.ownership().map(Ownership::shares).unwrap_or_default();
+        parts.extend(describe_shares(&old_shares, &new.shares()));
+
+        if let Some(new_charter) = &new.charter {
+            let old_charter = old.ownership().and_then(|old| old.charter.as_ref());
+            parts.extend(describe_charter(old_charter, new_charter));
+        }
+        parts.extend(describe_barred_keys(old.ownership(), new));
+    }
+
+    parts.extend(describe_members(old.members(), &record.members));
+
+    if parts.is_empty() {
+        "keep the validators".to_owned()
+    } else {
+        parts.join("; ")
+    }
+}
+
+fn describe_kind(kind: &RecordKind) -> Option<String> {
+    match kind {
         RecordKind::Fork(ForkChange::Activate(activation)) => {
             Some(format!("activate {activation}"))
         }
@@ -146,90 +199,95 @@ pub fn describe(old: &ValidatorSet, record: &EpochRecord) -> String {
         RecordKind::Forced => Some("recovery with data loss".to_owned()),
         RecordKind::Restart => Some("restart from a snapshot".to_owned()),
         RecordKind::Genesis | RecordKind::Planned => None,
-    });
-    if let Some(new) = record.ownership.as_deref() {
-        parts.extend(describe_shares(
-            &old.ownership().map(Ownership::shares).unwrap_or_default(),
-            &new.shares(),
-        ));
-        parts.extend(describe_rules(old.ownership(), new));
-    }
-    let (before, after) = (old.members(), &record.members[..]);
-    for (verb, members, others) in [("unseat", before, after), ("seat", after, before)] {
-        let moved = members.iter().filter(|member| !others.contains(member));
-        parts.extend(
-            moved.map(|Member { node_id, .. }| format!("{verb} {}", printable(node_id.as_str()))),
-        );
-    }
-    if parts.is_empty() {
-        "keep the validators".to_owned()
-    } else {
-        parts.join("; ")
     }
 }
 
-fn describe_shares(old: &[Share], new: &[Share]) -> Vec<String> {
-    let removed = old
-        .iter()
-        .filter(|share| new.iter().all(|kept| kept.name != share.name));
-    let mut parts: Vec<String> = removed
-        .map(|share| format!("remove owner {}", share.name))
-        .collect();
-    for Share { name, key, seats } in new {
-        let Some(before) = old.iter().find(|share| share.name == *name) else {
-            parts.push(format!("add owner {name} (seats: {seats})"));
-            continue;
-        };
-        parts.extend(
-            (before.key != *key).then(|| format!("key of {name}: {} -> {key}", before.key)),
-        );
-        parts.extend(
-            (before.seats != *seats)
-                .then(|| format!("seats of {name}: {} -> {seats}", before.seats)),
-        );
+fn describe_members(old: &[Member], new: &[Member]) -> Vec<String> {
+    let mut parts = Vec::new();
+    for leaving in old.iter().filter(|member| !new.contains(member)) {
+        parts.push(format!("unseat {}", printable(leaving.node_id.as_str())));
+    }
+    for joining in new.iter().filter(|member| !old.contains(member)) {
+        parts.push(format!("seat {}", printable(joining.node_id.as_str())));
     }
     parts
 }
 
-fn describe_rules(old: Option<&Ownership>, new: &Ownership) -> Vec<String> {
-    let before = old.and_then(|old| old.charter.as_ref());
+fn describe_shares(old: &[Share], new: &[Share]) -> Vec<String> {
     let mut parts = Vec::new();
-    if let Some(after) = &new.charter {
-        let model = after.fault_model;
-        match before.map(|before| before.fault_model) {
-            None => parts.push(format!("adopt a charter with fault model {model}")),
-            Some(before) => {
-                parts
-                    .extend((before != model).then(|| format!("fault model: {before} -> {model}")));
-            }
+
+    for old_share in old {
+        let is_removed = new.iter().all(|share| share.name != old_share.name);
+        if is_removed {
+            parts.push(format!("remove owner {}", old_share.name));
         }
-        let anchored = after
-            .anchored
-            .filter(|_| after.anchored != before.and_then(|before| before.anchored));
-        parts.extend(anchored.map(|new| {
-            format!(
-                "anchor authority {} (generation {})",
-                new.key, new.generation
-            )
-        }));
     }
-    for (verb, keys) in [
-        ("barred", newly_barred(old, Some(new))),
-        ("no longer barred", newly_barred(Some(new), old)),
-    ] {
-        parts.extend((!keys.is_empty()).then(|| format!("node keys {verb}: {}", keys.len())));
+
+    for Share { name, key, seats } in new {
+        let Some(old_share) = old.iter().find(|share| share.name == *name) else {
+            parts.push(format!("add owner {name} (seats: {seats})"));
+            continue;
+        };
+        if old_share.key != *key {
+            parts.push(format!("key of {name}: {} -> {key}", old_share.key));
+        }
+        if old_share.seats != *seats {
+            parts.push(format!("seats of {name}: {} -> {seats}", old_share.seats));
+        }
+    }
+    parts
+}
+
+/// Describes the changes of the fault model and of the anchored authority.
+fn describe_charter(old: Option<&Charter>, new: &Charter) -> Vec<String> {
+    let mut parts = Vec::new();
+
+    let model = new.fault_model;
+    match old {
+        None => parts.push(format!("adopt a charter with fault model {model}")),
+        Some(old) if old.fault_model != model => {
+            parts.push(format!("fault model: {} -> {model}", old.fault_model));
+        }
+        Some(_) => {}
+    }
+
+    let old_authority = old.and_then(|old| old.anchored);
+    if let Some(authority) = new.anchored
+        && old_authority != Some(authority)
+    {
+        parts.push(format!(
+            "anchor authority {} (generation {})",
+            authority.key, authority.generation
+        ));
+    }
+    parts
+}
+
+fn describe_barred_keys(old: Option<&Ownership>, new: &Ownership) -> Vec<String> {
+    let barred_count = newly_barred(old, Some(new)).len();
+    let unbarred_count = newly_barred(Some(new), old).len();
+
+    let mut parts = Vec::new();
+    if barred_count > 0 {
+        parts.push(format!("node keys barred: {barred_count}"));
+    }
+    if unbarred_count > 0 {
+        parts.push(format!("node keys no longer barred: {unbarred_count}"));
     }
     parts
 }
 
 /// Returns the node keys that `new` bars and `old` does not.
 pub fn newly_barred(old: Option<&Ownership>, new: Option<&Ownership>) -> Vec<PublicKey> {
-    let keys = |owned: Option<&Ownership>| {
-        owned
+    let barred_keys = |ownership: Option<&Ownership>| {
+        ownership
             .into_iter()
             .flat_map(Ownership::barred)
             .copied()
             .collect::<BTreeSet<_>>()
     };
-    keys(new).difference(&keys(old)).copied().collect()
+    barred_keys(new)
+        .difference(&barred_keys(old))
+        .copied()
+        .collect()
 }

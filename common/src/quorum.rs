@@ -1,9 +1,9 @@
-//! The one quorum function, used by the node, the registry and the tests.
+//! The quorum rule, in the only implementation that the node, the registry and the tests use.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// Number of validators of `n` that must agree.
+/// The rule for how many of `n` validators must agree.
 #[derive(
     Clone,
     Copy,
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 #[borsh(use_discriminant = true)]
 #[repr(u8)]
 pub enum QuorumRule {
-    /// floor(2n/3) + 1: safe while fewer than a third are byzantine (Tendermint, arXiv 1807.04938).
+    /// floor(2n/3) + 1: safe while fewer than a third are Byzantine (Tendermint, arXiv 1807.04938).
     #[default]
     Byzantine = 0,
     /// floor(n/2) + 1: safe only while validators crash but never lie.
@@ -32,7 +32,7 @@ pub enum QuorumRule {
 impl QuorumRule {
     /// Returns the number of votes that finalise a block among `n` validators.
     ///
-    /// Not ceil(2n/3): that is another function, smaller at n = 3, 6, 9.
+    /// The Byzantine quorum is not ceil(2n/3), which is one too small when 3 divides `n`.
     pub const fn quorum(self, n: usize) -> usize {
         match self {
             Self::Byzantine => 2 * n / 3 + 1,
@@ -40,7 +40,7 @@ impl QuorumRule {
         }
     }
 
-    /// Returns the number of validators of `n` that may be byzantine without harm to safety.
+    /// Returns how many of `n` validators may be Byzantine without endangering safety.
     pub const fn byzantine_faults(self, n: usize) -> usize {
         match self {
             Self::Byzantine => n.saturating_sub(1) / 3,
@@ -54,7 +54,7 @@ mod tests {
     use super::QuorumRule::{Byzantine, Majority};
 
     #[test]
-    fn quorums_of_small_sets() {
+    fn quorum_sizes_of_small_validator_sets_match_the_expected_values() {
         let table = [
             (1, 1),
             (2, 2),

@@ -1,6 +1,11 @@
-//! Types of the registry's HTTP contract, shared by the registry, the node and the tool.
+//! Types of the registry's HTTP API, shared by the registry, the node and the CLI.
 //!
-//! Unknown fields are ignored, unknown values are refused. Times are RFC 3339 in UTC.
+//! The doc comments of these types are the descriptions in the OpenAPI document. They use the terms
+//! of docs/glossary.md. A node's *label* is its [`NodeId`], such as `node7`, and its *head* is its
+//! newest final block.
+//!
+//! Decoding ignores unknown fields, but refuses unknown enum values. Times in text form are
+//! RFC 3339 in UTC.
 
 use std::collections::BTreeMap;
 
@@ -111,26 +116,28 @@ mod upgrades;
 mod votes;
 mod zones;
 
-/// Largest request body, bytes.
+/// Size limit of a request body.
 pub const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// Largest answer to a directive, 6 MiB. The answer may contain the largest record and the largest draft, and
-/// additionally a statement or a preview of one (44 KiB in borsh). JSON takes less than three times as many bytes:
-/// hexadecimal doubles them, and names and quotes are up to half as long as short fields.
+/// Size limit of a node's answer to a directive: 6 MiB.
+///
+/// An answer may contain the largest record, the largest draft, and a statement or its preview
+/// (44 KiB in borsh). JSON takes less than three times as many bytes as borsh: hexadecimal doubles
+/// the size, and field names and quotes add up to half of that for short fields.
 pub const MAX_ANSWER_BYTES: usize = 3 * (MAX_RECORD_BYTES + MAX_DRAFT_BYTES) + (192 << 10);
 
 /// Role of a node in the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Votes.
+    /// Votes on blocks.
     #[default]
     Validator,
-    /// Syncs, to become a validator.
+    /// Syncs the chain in order to become a validator.
     Learner,
-    /// In sync, not needed as a validator now.
+    /// Has caught up, but is not needed as a validator now.
     Standby,
-    /// Follows the chain and serves reads, never becomes a validator.
+    /// Follows the chain and serves reads, but never becomes a validator.
     Observer,
 }
 
@@ -138,63 +145,64 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Started, has not registered or reported yet.
+    /// Was started, but has not registered or sent a heartbeat yet.
     Starting,
-    /// Behind the head.
+    /// Is behind the head of the chain.
     Syncing,
-    /// Reports in time.
+    /// Sends its heartbeats on time.
     Healthy,
     /// Does not reach the registry, but reaches its peers.
     Unreachable,
-    /// Failed: no sign of life.
+    /// Has shown no sign of life for so long that the registry considers it failed.
     Failed,
-    /// Must not vote, because its volume lacks earlier votes or seals.
+    /// Must not vote, because its data directory lacks votes or seals that it signed earlier.
     Unfit,
-    /// Sealed its epoch.
+    /// Has irreversibly stopped voting in its epoch, as part of a recovery.
     Sealed,
-    /// Leaving the network.
+    /// Is leaving the network.
     Draining,
-    /// Stopped on purpose.
+    /// Was stopped on purpose.
     Stopped,
 }
 
-/// `POST /register`, signed by the node's key.
+/// Body of `POST /register`, with which a node joins the network. The node signs the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegisterRequest {
-    /// Requested label; if unset, the registry assigns the next number.
+    /// The label that the node asks for. If absent, the registry assigns the next number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<NodeId>,
-    /// Whether this node is to be first in the genesis.
+    /// Whether the node asks to be the first validator in the genesis.
     #[serde(default)]
     pub is_leader: bool,
-    /// `validator` (may become one) or `observer`.
+    /// `validator` if the node may become a validator, otherwise `observer`.
     #[serde(default)]
     pub role: Role,
-    /// Data directory of the node.
+    /// ID of the node's data directory.
     pub volume_id: VolumeId,
-    /// Number of starts of this data directory.
+    /// How often a node has been started on this data directory.
     pub incarnation: u64,
-    /// Identifier of this run of the program.
+    /// Random ID of this run of the node.
     pub process: ProcessId,
-    /// Hash of the genesis document that the node already follows.
+    /// Hash of the genesis document, if the node already has a chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis_hash: Option<Hash>,
-    /// libp2p addresses at which the node can be dialled, without `/p2p/…`; at least one, at most eight.
+    /// One to eight libp2p addresses at which the node can be dialled, without `/p2p/…`.
     pub addresses: Vec<String>,
-    /// Read-only HTTP address of the node, as others reach it.
+    /// URL of the node's read-only HTTP API, as other nodes reach it.
     pub http_url: String,
-    /// JSON-RPC address of the node, as others reach it.
+    /// URL of the node's JSON-RPC API, as other nodes reach it.
     pub rpc_url: String,
-    /// Version of the program.
+    /// Version of the node's software.
     #[serde(default)]
     pub version: String,
     /// Zone of the node's machine, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
-    /// Versions of the protocol and of data that the program knows.
+    /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
     pub versions: Versions,
-    /// Epoch that governs the node's next block; absent without a chain, and from earlier releases.
+    /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
+    /// release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Epoch>,
 }
@@ -202,7 +210,7 @@ pub struct RegisterRequest {
 /// Answer to `POST /register`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegisterResponse {
-    /// The label of the node from now on.
+    /// The label that the node must use from now on.
     pub node_id: NodeId,
     /// Current role of the node.
     pub role: Role,
@@ -210,32 +218,38 @@ pub struct RegisterResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub genesis: Option<serde_json::Value>,
-    /// Hash of the whole document, where `genesis` lacks its accounts: `GET /genesis` has them.
+    /// Hash of the complete genesis document, present if `genesis` omits the accounts.
+    /// `GET /genesis` returns the complete document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis_hash: Option<Hash>,
-    /// Nodes still missing for the genesis.
+    /// How many more nodes must register before the genesis can be formed.
     #[serde(default)]
     pub waiting_for: usize,
-    /// The same as text, for people: "welcome back; waiting for 2 more nodes".
+    /// The outcome as text for people, such as "welcome back; waiting for 2 more nodes".
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
-    /// Key that signs directives and epoch records.
+    /// The registry's key, which signs directives and epoch records.
     pub authority_key: PublicKey,
-    /// Interval at which heartbeats are expected.
+    /// Interval at which the registry expects heartbeats.
     pub heartbeat_interval_ms: u64,
-    /// The registry's newest epoch in force: a node that joins takes over no state of an older one.
+    /// The newest epoch in force at the registry. A joining node does not sync the state of an
+    /// older epoch.
     #[serde(default)]
     pub epoch: Epoch,
-    /// The highest certificate that the registry knows. A signer whose log lacks its precommit has an old copy of its disk.
+    /// The highest commit certificate that the registry knows. If the node signed it, but the
+    /// node's consensus log lacks that precommit, then the node's disk was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
-    /// Whether the registry has just started, and may yet find a higher one in its archive.
+    /// Whether the registry has just started, and may still find a higher certificate in its backup
+    /// archive.
     #[serde(default)]
     pub reads_archive: bool,
-    /// Proofs for the epochs in which the node has or had a seat, from its own on.
+    /// Proofs of how far the chain came in the epochs in which the node has or had a seat, starting
+    /// with the node's current epoch.
     #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
     pub proofs: FrontierProofs,
-    /// Present if a restart, or the archive, shows that the node's epoch has ended. A starting validator then does not vote.
+    /// A signed order not to vote, for a validator that is starting. Present if a restart of the
+    /// chain, or the backup archive, shows that the node's epoch has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Box<RefusalProof>>,
 }
@@ -243,60 +257,60 @@ pub struct RegisterResponse {
 /// One node in `GET /discover`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiscoveredNode {
-    /// Label.
+    /// Label of the node.
     pub id: NodeId,
     /// libp2p peer id.
     pub peer_id: String,
-    /// Host of the first address.
+    /// Host of the node's first libp2p address.
     pub address: String,
-    /// libp2p port of the first address.
+    /// Port of the node's first libp2p address.
     pub port: u16,
     /// Full libp2p addresses, with `/p2p/…`.
     pub multiaddrs: Vec<String>,
-    /// Role.
+    /// Role of the node.
     pub role: Role,
-    /// Whether the node leads.
+    /// Whether the node is the current leader.
     pub is_leader: bool,
-    /// Last height reported.
+    /// The last block height that the node reported.
     pub height: Height,
 }
 
-/// `GET /discover`.
+/// Answer to `GET /discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiscoverResponse {
-    /// Healthy nodes of any role, by number.
+    /// The healthy nodes of all roles, ordered by the number in their labels.
     pub nodes: Vec<DiscoveredNode>,
-    /// Number of nodes.
+    /// Number of entries in `nodes`.
     pub count: usize,
-    /// Hash of the genesis document, once formed.
+    /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
 }
 
-/// `POST /health`, signed by the node's key: a heartbeat with the node's state.
+/// Body of `POST /health`: a heartbeat with the node's state. The node signs the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Heartbeat {
-    /// Label; must be the label of the signing key.
+    /// Label of the node. It must belong to the key that signed the request.
     pub node_id: NodeId,
-    /// Number of starts of the data directory.
+    /// How often a node has been started on this data directory.
     pub incarnation: u64,
-    /// Grows with each heartbeat of one incarnation.
+    /// Sequence number, which grows with each heartbeat of one incarnation.
     pub seq: u64,
-    /// Head.
+    /// Height of the node's head block.
     pub height: Height,
-    /// Lowest height from which on the node holds every block.
+    /// The node holds every block from this height up to its head, except for `gaps`.
     #[serde(default)]
     pub oldest: Height,
-    /// Epoch that governs the next block.
+    /// Epoch of the node's next block.
     pub epoch: Epoch,
-    /// Hash of that epoch's record.
+    /// Hash of the record that defines `epoch`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<Hash>,
-    /// Builder of the head block, if any.
+    /// The validator that built the head block, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<PublicKey>,
-    /// Transactions in the pool.
+    /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
-    /// Connected peers.
+    /// Number of connected peers.
     pub peers: usize,
     /// Keys of peers that answered a ping within 5 s.
     #[serde(default)]
@@ -304,173 +318,190 @@ pub struct Heartbeat {
     /// Whether the node is behind and fetching blocks.
     #[serde(default)]
     pub syncing: bool,
-    /// What the node fetches from its peers, if anything.
+    /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catching_up: Option<CatchUp>,
-    /// What the node uses of its machine; absent where it does not know.
+    /// The node's use of CPU, memory and disk. Absent if the node cannot measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// Age of the last block decided by votes, if one was decided since the start.
+    /// Time since the node last committed a block by votes rather than by sync. Absent if it has
+    /// not done so since it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit_age_ms: Option<u64>,
-    /// Committed transactions, and how long pending ones waited; absent from nodes of earlier releases.
+    /// How many transactions the node has committed, and how long pending ones waited. Absent if
+    /// the node runs an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits: Option<CommitReport>,
-    /// Whether the node votes in `epoch`: a member that has passed its amnesia check.
+    /// Whether the node votes in `epoch`: it has a seat, and has checked with its peers that its
+    /// consensus log lacks none of its own votes.
     #[serde(default)]
     pub voting: bool,
-    /// Why the node must never vote with this volume, if it must not.
+    /// Why the node must never vote from this data directory. Absent if it may vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<Notice>,
-    /// The node is sealed in this epoch and all before it: it votes there no more.
+    /// The node has irreversibly stopped voting in this epoch and all earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed: Option<Epoch>,
-    /// Votes that the node has received of each validator of `epoch`; at most as many as a record may name.
+    /// The votes that the node has received from each validator of `epoch`. Limited to the largest
+    /// size of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub votes: Vec<VoteReport>,
-    /// Proposals that the node could not vote for; at most as many validators as a record may name.
+    /// Block proposals that the node could not vote for, by proposer. Limited to the largest size
+    /// of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proposal_faults: Vec<ProposalFaultReport>,
-    /// Validators that contradicted themselves, each once; at most as many as a record may name.
+    /// Proofs that validators signed conflicting messages, one per validator. Limited to the
+    /// largest size of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// Pooled transactions that wait behind a nonce gap; included in `tx_pool_size`.
+    /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
     #[serde(default)]
     pub tx_pool_queued: usize,
-    /// Whether the data directory was deleted or replaced while the node runs.
+    /// Whether the data directory was deleted or replaced while the node was running.
     #[serde(default)]
     pub data_lost: bool,
-    /// Whether the node keeps the state of every block since the genesis.
+    /// Whether the node is an archive node: it keeps the state of every block since the genesis.
     #[serde(default)]
     pub archive: bool,
-    /// How the node retains blocks; absent if it cannot be a full copy, because of `HISTORY_BLOCKS` or its release.
+    /// How the node retains blocks. Absent if the node cannot promise to keep every block, because
+    /// it has `HISTORY_BLOCKS` set or runs an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryReport>,
-    /// Parameters in the state of the node's head, unless they are those of the genesis.
+    /// The chain parameters at the node's head. Absent if they are those of the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsSchedule>>,
-    /// The proposal that waits for a block.
+    /// The governance proposal that the node holds and that no block carries yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposal: Option<Box<ProposalReport>>,
-    /// Base fee of the head, wei.
+    /// Base fee of the head block, in wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
-    /// The node has the pools of the validators that left up to this epoch; absent if its release copies none.
+    /// The node has copied the transaction pools of the validators that left up to this epoch.
+    /// Absent if the node's release does not copy pools.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool_epoch: Option<Epoch>,
-    /// Which historical state the node has; absent from nodes of earlier releases.
+    /// The range of historical state that the node has. Absent if the node runs an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StateReport>,
-    /// Certificate of the head, if votes decided it.
+    /// Commit certificate of the head block, if votes decided that block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
-    /// Timestamp of the head, seconds since 1970.
+    /// Timestamp of the head block, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timestamp: Option<u64>,
-    /// Present while a stored block is damaged or lost, and for an hour after one was found.
+    /// Present while a stored block is damaged or lost, and for an hour after damage was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<DamageReport>,
-    /// A halt that has just ended, for a registry that was down meanwhile.
+    /// A halt of the chain that has just ended, reported in case the registry was down during it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub past_halt: Option<Box<Halt>>,
-    /// When the node's TLS certificate expires, seconds since 1970; present once it is due for renewal.
+    /// When the node's TLS certificate expires, in seconds since 1970. Present once the certificate
+    /// is due for renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_expiry: Option<u64>,
-    /// The last certificates of the epochs in `wanted_ends`.
+    /// The last commit certificate of each epoch that the registry asked for in `wanted_ends`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_ends: Vec<CommitCertificate>,
-    /// Lowest block that the node is configured to hold; absent from nodes of earlier releases.
+    /// The lowest block that the node is configured to hold. Absent if the node runs an earlier
+    /// release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floor: Option<Height>,
-    /// Blocks from `oldest` on that are damaged or lack their receipts, and perhaps some between them.
+    /// The blocks from `oldest` on that are damaged or lack their receipts. The ranges may also
+    /// cover intact blocks between those.
     #[serde(default, skip_serializing_if = "BlockRanges::is_empty")]
     pub gaps: BlockRanges,
 }
 
-/// Damage to the blocks of a node.
+/// Damage to the blocks that a node stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DamageReport {
-    /// The lowest block that is not repaired yet.
+    /// The lowest block that is not repaired yet; `null` if all are repaired.
     pub block: Option<Height>,
 }
 
-/// Answer to a heartbeat.
+/// Answer to a heartbeat, or to a request for a node's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HealthResponse {
-    /// Label.
+    /// Label of the node.
     pub node_id: NodeId,
     /// Whether the call counted as a heartbeat.
     pub counted: bool,
     /// State of the node, as the registry sees it.
     pub state: NodeState,
-    /// Last heartbeat, RFC 3339.
+    /// Time of the node's last heartbeat, RFC 3339.
     pub last_seen: String,
-    /// The registry's newest epoch in force, so that a node learns that it missed a record.
+    /// The newest epoch in force at the registry. It lets a node notice that it missed a record.
     pub epoch: Epoch,
     /// Current role of the node.
     #[serde(default)]
     pub role: Role,
-    /// The next heartbeat is expected within this time. Shorter while the registry waits for a learner to catch up;
-    /// 0: at the node's own interval.
+    /// Time within which the registry expects the next heartbeat. It is shorter while the registry
+    /// waits for a learner to catch up. 0 means the node's own interval.
     #[serde(default)]
     pub heartbeat_interval_ms: u64,
-    /// The highest certificate that the registry knows, if the node is a validator that lacks its block.
+    /// The highest commit certificate that the registry knows, if the node is a validator that
+    /// lacks the certified block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
-    /// Proofs for the epochs in which the node has or had a seat, from its own on.
+    /// Proofs of how far the chain came in the epochs in which the node has or had a seat, starting
+    /// with the node's current epoch.
     #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
     pub proofs: FrontierProofs,
-    /// Whether a validator that was held at its start stays so.
+    /// Whether a validator that received a `hold` at its start must still not vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held: bool,
-    /// Ended epochs whose last certificate the registry lacks.
+    /// Ended epochs whose last commit certificate the registry lacks. The node sends those that it
+    /// has in the `epoch_ends` of its heartbeats.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub wanted_ends: Vec<Epoch>,
-    /// Readers of stored history, from which this node may fetch old blocks.
+    /// Processes that serve old blocks from a backup or from a stopped node's data. The node may
+    /// fetch blocks from them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readers: Vec<HistoryOffer>,
-    /// Nodes that may get a seat and have not caught up: their state sync comes first.
+    /// Nodes that may get a seat and have not caught up. Their state sync is served first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<PublicKey>,
 }
 
-/// One node in `GET /status`. The first eight fields keep the names that scripts of the original system read.
+/// One node in `GET /status`. The first eight fields are named as in the original system, whose
+/// scripts read them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
-    /// Label.
+    /// Label of the node.
     pub id: NodeId,
-    /// Host of the first address.
+    /// Host of the node's first libp2p address.
     pub address: String,
-    /// libp2p port of the first address.
+    /// Port of the node's first libp2p address.
     pub port: u16,
-    /// Whether the node leads.
+    /// Whether the node is the current leader.
     pub is_leader: bool,
     /// Whether `state` is `healthy`.
     pub is_healthy: bool,
-    /// Last heartbeat, RFC 3339.
+    /// Time of the node's last heartbeat, RFC 3339.
     pub last_seen: String,
-    /// Last height reported.
+    /// The last block height that the node reported.
     pub height: Height,
-    /// Transactions in the node's pool.
+    /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
     /// libp2p peer id.
     pub peer_id: String,
     /// libp2p addresses.
     pub addresses: Vec<String>,
-    /// Read-only HTTP address of the node, as other nodes reach it.
+    /// URL of the node's read-only HTTP API, as other nodes reach it.
     pub http_url: String,
-    /// JSON-RPC address, as other nodes reach it.
+    /// URL of the node's JSON-RPC API, as other nodes reach it.
     pub rpc_url: String,
-    /// JSON-RPC address, as the host reaches it.
+    /// URL of the node's JSON-RPC API, as the host machine reaches it.
     pub public_rpc_url: Option<String>,
-    /// Role.
+    /// Role of the node.
     pub role: Role,
-    /// Whether the node has more than the join token: it may become a validator, unless it is an observer. The addresses of
-    /// other nodes may lead anywhere, and must be sent neither calls nor tokens.
+    /// Whether the node was admitted by more than the join token. An approved node may become a
+    /// validator, unless it is an observer. Send neither calls nor tokens to a node that is not
+    /// approved: its addresses may lead anywhere.
     pub approved: bool,
-    /// State.
+    /// State of the node, as the registry sees it.
     pub state: NodeState,
-    /// Why the node is in this state, as text, where there is something to say.
+    /// Why the node is in this state, as text for people. Absent if there is nothing to explain.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -480,51 +511,53 @@ pub struct NodeStatus {
     /// Stable code of the reason in `detail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Data of `reason`; absent where the code says everything.
+    /// Details of `reason`, for programs. Absent if the code has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub reason_data: Option<serde_json::Value>,
-    /// Whether the node votes in the epoch in force: by its own report, and the others receive its votes.
+    /// Whether the node votes in the epoch in force: it reports that it does, and the other
+    /// validators receive its votes.
     pub voting: bool,
-    /// What the node fetches from its peers, if anything.
+    /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catching_up: Option<CatchUp>,
-    /// What the node uses of its machine, by its last heartbeat.
+    /// The node's use of CPU, memory and disk, as of its last heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// Time until the space for the node's data is used up, by the trend of the last hours, seconds; absent where it does not
-    /// shrink.
+    /// Seconds until the space for the node's data is used up, estimated from the trend of the last
+    /// hours. Absent if the free space is not shrinking.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_full_in_s: Option<u64>,
-    /// The same in whole days.
+    /// `disk_full_in_s` in whole days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_full_in_days: Option<u64>,
-    /// Lowest height from which on the node holds every block, by its last heartbeat.
+    /// The node holds every block from this height up to its head, as of its last heartbeat.
     #[serde(default)]
     pub oldest_block: Height,
-    /// Whether the node is designated to keep every block, so that others may prune to their `DATA_BUDGET`.
+    /// Whether the node is designated to keep every block, so that other nodes may prune to their
+    /// `DATA_BUDGET`.
     #[serde(default)]
     pub full_copy: bool,
-    /// Fault of a node that reports in time, with a stable code.
+    /// A fault that the node has although its heartbeats arrive on time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,
-    /// Proposals of the node that other validators could not vote for.
+    /// The node's block proposals that other validators could not vote for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposal_faults: Option<ProposalFaults>,
-    /// Connected peers.
+    /// Number of connected peers.
     pub peers: usize,
-    /// Healthy validators that this one does not reach, by its last heartbeat.
+    /// Healthy validators that this validator cannot reach, as of its last heartbeat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<NodeId>,
-    /// Number of starts of the data directory.
+    /// How often a node has been started on this data directory.
     pub incarnation: u64,
-    /// Version of the program.
+    /// Version of the node's software.
     #[serde(deserialize_with = "crate::text::read")]
     pub version: String,
     /// Zone of the node's machine, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
-    /// Versions of the protocol and of data that the program knows.
+    /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
     pub versions: Versions,
     /// The owner whose seat the node holds, or who has endorsed it.
@@ -532,83 +565,86 @@ pub struct NodeStatus {
     pub owner: Option<OwnerName>,
     /// Whether the registry starts and stops the node.
     pub managed: bool,
-    /// Process or container of the node; `null` for a node started by hand.
+    /// The node's process, container or pod; `null` if the registry did not start the node.
     pub runtime: Option<RuntimeInfo>,
-    /// Pooled transactions that wait behind a nonce gap; included in `tx_pool_size`.
+    /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
     #[serde(default)]
     pub tx_pool_queued: usize,
-    /// Whether gateways leave the node out, because it is an old copy or has blocks that are not on the chain.
+    /// Whether gateways leave the node out, because its disk was rolled back or it has blocks that
+    /// are not on the chain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quarantined: bool,
 }
 
-/// `GET /status`.
+/// Answer to `GET /status`: the state of the whole network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatusResponse {
-    /// Nodes that are neither stopped nor failed.
+    /// Number of nodes that are neither stopped nor failed.
     pub total_nodes: usize,
-    /// Nodes in state `healthy`.
+    /// Number of nodes in the state `healthy`.
     pub healthy_nodes: usize,
-    /// Lower bound for scaling.
+    /// The lowest number of validators that the chain can be scaled to.
     pub min_nodes: usize,
-    /// Upper bound for scaling.
+    /// The highest number of validators that the chain can be scaled to.
     pub max_nodes: usize,
-    /// Desired number of voting members.
+    /// Desired number of validators.
     pub target_nodes: usize,
-    /// Whether healthy voters form a quorum.
+    /// Whether the healthy validators that vote form a quorum, and the chain is not halted.
     pub consensus_possible: bool,
-    /// min_nodes / 2 + 1, as the original system computed it.
+    /// `min_nodes / 2 + 1`, as the original system computed it.
     pub scale_threshold: usize,
-    /// Votes that finalise a block in the current epoch.
+    /// Number of votes that finalise a block in the current epoch.
     pub quorum: usize,
-    /// Newest epoch.
+    /// The newest epoch.
     pub epoch: Epoch,
-    /// Forks of Ethereum that the chain follows by its genesis or by records, and the one that it activates next.
+    /// The Ethereum forks that the genesis or later records have activated, and the next fork to be
+    /// activated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forks: Option<ForkSchedule>,
     /// Parameters of the chain, and changes to them that are under way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsStatus>>,
-    /// The last proposals about owners, parameters and forks, newest first.
+    /// The latest proposals to change owners, parameters or forks, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proposals: Vec<ProposalStatus>,
-    /// The fault model that validators enforce; absent unless the owners have a charter.
+    /// The fault model that validators enforce. Absent unless the owners have a charter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
     /// Height of the genesis block; absent if 0.
     #[serde(default, skip_serializing_if = "Origin::is_zero")]
     pub origin: Origin,
-    /// The lowest block that the chain is meant to keep; absent until a node has reported, and in
-    /// releases up to 0.6.
+    /// The lowest block that the chain is meant to keep. Absent until a node has sent a heartbeat,
+    /// and in releases up to 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_floor: Option<HistoryFloor>,
-    /// Highest height reported.
+    /// The highest block height that a node has reported.
     pub height: Height,
-    /// Label of the leader.
+    /// Label of the current leader.
     pub leader: Option<NodeId>,
-    /// A lost quorum, and the state of its recovery.
+    /// Progress of the recovery, while the quorum is lost.
     pub recovery: Option<RecoveryStatus>,
-    /// `token` or `open`.
+    /// `token` if a new node needs a token to register, otherwise `open`.
     pub registration: String,
-    /// Hash of the genesis document, once formed.
+    /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.
     pub chain_id: Option<u64>,
-    /// The authority key of this registry; absent in earlier releases.
+    /// The key with which this registry signs records and directives. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<crate::Authority>,
-    /// While the genesis forms: the nodes still missing.
+    /// Which nodes are still missing, while the genesis is not formed yet.
     pub forming: Option<Notice>,
-    /// Obstacles to the registry's work, and what an operator should know; empty when there are none.
+    /// Obstacles to the registry's work, and anything else that an operator should know.
     pub warnings: Vec<Notice>,
-    /// All that is wrong, warnings included, as alerts and checks judge it; absent in releases up to 0.5.
+    /// Everything that is wrong, including the warnings, with its severity for alerts and checks.
+    /// Absent in releases up to 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions: Option<Vec<HealthCondition>>,
-    /// Work in progress and what the registry waits for, each with its reason; empty at rest.
+    /// What the registry is doing or waiting for, each with its reason. Empty while it is idle.
     pub plan: Vec<Notice>,
-    /// The newest decisions, newest first.
+    /// The registry's latest decisions, newest first.
     pub decisions: Vec<Event>,
-    /// Data of removed nodes that is kept, by label.
+    /// The removed nodes whose data is still kept, ordered by label.
     #[serde(default)]
     pub kept_data: Vec<KeptDataStatus>,
     /// Observers that the registry starts and stops.
@@ -617,43 +653,44 @@ pub struct StatusResponse {
     /// Synced nodes that are kept to replace validators.
     #[serde(default)]
     pub spares: SpareStatus,
-    /// Whether the chain heals, now and after the next failure.
+    /// Whether the registry can heal the chain, now and after the next failure.
     #[serde(default)]
     pub readiness: Readiness,
-    /// Zones; absent where no validator has one. With `RUNTIME=none`, a node without `ZONE` has its host as its zone.
+    /// How the validators are spread over zones. Absent if no validator has a zone. With
+    /// `RUNTIME=none`, the zone of a node without `ZONE` is its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZonesStatus>,
-    /// Owners of the seats, by name; absent where the chain has none.
+    /// The owners of the seats, ordered by name. Absent if the chain has no owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<OwnerStatus>,
-    /// The last upgrade, under way or over.
+    /// The latest upgrade, whether it is in progress or has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
     /// The maintenance of a zone, until it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<MaintenanceStatus>,
-    /// The registry's replicas that are alive; absent unless its store is in etcd.
+    /// The registry's live replicas. Absent unless its store is in etcd.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaStatus>,
     /// The newest verified backup that `axolotl backup` reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// The continuous backup; absent without one.
+    /// State of the continuous backup. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveStatus>,
-    /// Nodes by label.
+    /// The nodes, keyed by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,
 }
 
 impl StatusResponse {
-    /// Whether the maintenance of its zone excuses a node's absence.
+    /// Returns whether the node is allowed to be down because its zone is under maintenance.
     pub fn is_under_maintenance(&self, node: &NodeId) -> bool {
         let maintenance = self.maintenance.as_ref();
         maintenance.is_some_and(|maintenance| maintenance.nodes.contains(node))
     }
 
-    /// Whether the registry has just started, and does not know yet whether a quorum votes.
+    /// Returns whether the registry has just started, and does not know yet whether a quorum votes.
     pub fn awaits_heartbeats(&self) -> bool {
         let recovery = self.recovery.as_ref();
         recovery.is_some_and(|recovery| recovery.summary.code == AWAITING_HEARTBEATS)
@@ -663,9 +700,9 @@ impl StatusResponse {
 /// A replica of the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaStatus {
-    /// Its `REPLICA_URL`.
+    /// The replica's `REPLICA_URL`.
     pub url: String,
-    /// Whether it is the active one; the others are standbys.
+    /// Whether this is the active replica. The others are standbys.
     pub active: bool,
 }
 
@@ -677,29 +714,29 @@ pub enum EventKind {
     Started,
     /// A node registered.
     Registered,
-    /// A node reports in time.
+    /// A node became healthy: its heartbeats arrive on time.
     Healthy,
-    /// A node no longer reports.
+    /// A node's heartbeats stopped arriving.
     Unhealthy,
     /// The registry started a node for the first time.
     Spawned,
     /// A node's process or container ended.
     Exited,
-    /// The registry started a node again.
+    /// The registry restarted a node.
     Restarted,
     /// A node was stopped on purpose.
     Stopped,
-    /// The registry removed a node, or the data that was kept of one.
+    /// The registry removed a node, or deleted the data that it had kept of a removed node.
     Removed,
     /// The genesis was formed.
     Genesis,
-    /// A change of the validators was signed, took force, or was refused.
+    /// A change of the validators was signed, took effect, or was refused.
     Epoch,
-    /// The registry decided to do something, or not to.
+    /// The registry decided for or against an action.
     Decision,
-    /// Another node leads.
+    /// The leader changed.
     Leader,
-    /// A node saw no commit although there is work.
+    /// A node reported that no block is committed although one is due.
     Failure,
     /// A step of a recovery after a quorum was lost.
     Recovery,
@@ -708,7 +745,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Returns the kind as in JSON, in the `event:` line of the stream and in metrics.
+    /// Returns the name that is used in JSON, in the `event:` line of the stream and in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Started => "started",
@@ -734,48 +771,50 @@ impl EventKind {
 /// One event of `GET /events`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
-    /// Grows with each event, also across restarts of the registry; gaps are allowed.
+    /// Number of the event. It grows with each event, also across restarts of the registry, but may
+    /// have gaps.
     pub id: u64,
     /// Time of the event, RFC 3339.
     pub time: String,
-    /// Kind.
+    /// Kind of the event.
     pub kind: EventKind,
     /// The node that the event concerns, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// Who made an administrative call: the name of the admin token, or `local` on the control socket.
+    /// Who made the administrative call that caused the event: the name of the admin token, or
+    /// `local` for a call on the control socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
     /// Stable code of what happened.
     #[serde(default)]
     pub code: String,
-    /// Data of the code; absent where the code says everything.
+    /// Details of `code`, for programs. Absent if the code has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub data: Option<serde_json::Value>,
-    /// The same as text, for people.
+    /// What happened, as text for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
 }
 
-/// `GET /membership`: every epoch record, newest first.
+/// Answer to `GET /membership`: the history of the validator set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MembershipResponse {
     /// Chain id, once the genesis is formed.
     pub chain_id: Option<u64>,
-    /// Hash of the genesis document, once formed.
+    /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
-    /// Key that signs the records.
+    /// The registry's key, which signs the records.
     pub authority_key: PublicKey,
     /// Newest epoch in force, if there is one.
     pub epoch: Option<Epoch>,
-    /// Votes that finalise a block in the newest epoch in force.
+    /// Number of votes that finalise a block in the newest epoch in force.
     pub quorum: usize,
-    /// The signed record that no block carries yet, if there is one.
+    /// Epoch of the signed record that no block carries yet, if there is one.
     pub pending: Option<Epoch>,
-    /// A lost quorum, and the state of its recovery.
+    /// Progress of the recovery, while the quorum is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
-    /// Signed records, newest first, including the pending one.
+    /// All signed epoch records, newest first, including the pending one.
     pub records: Vec<SignedRecord>,
 }

@@ -1,6 +1,7 @@
-//! The encrypted backup of a registry: the seed of the authority key, then a JSON document with the store.
+//! The encrypted backup of a registry. Its plaintext is the seed of the authority key, followed by
+//! a JSON document with the store.
 //!
-//! The seed comes first and is binary, so that it is never part of a text.
+//! The seed is binary and outside the document, so that it never becomes part of a string.
 
 use zeroize::Zeroizing;
 
@@ -10,10 +11,10 @@ use crate::{
 };
 
 const SEED_BYTES: usize = 32;
-/// In place of the seed where the authority key lies behind a program.
+/// Stored instead of the seed if an external signing program holds the authority key.
 const NO_SEED: [u8; SEED_BYTES] = [0; SEED_BYTES];
 
-/// Encrypts a backup.
+/// Returns the encrypted backup of an authority key and a store in JSON.
 pub fn encrypt(password: &str, key: Option<&KeyPair>, json: &[u8]) -> Vec<u8> {
     let mut data = Zeroizing::new(Vec::with_capacity(SEED_BYTES + json.len()));
     match key {
@@ -27,11 +28,12 @@ pub fn encrypt(password: &str, key: Option<&KeyPair>, json: &[u8]) -> Vec<u8> {
 /// Returns the authority key of a backup, if it has one, and its JSON document.
 ///
 /// # Errors
-/// When the bytes are something else, damaged, or encrypted with another password.
+/// When the bytes are not a backup, are damaged, or were encrypted with another password.
 pub fn decrypt(password: &str, bytes: &[u8]) -> Result<(Option<KeyPair>, Vec<u8>), DecryptError> {
     let data = encrypted::decrypt(Purpose::BackUp, password, bytes)?;
-    let parts = data.split_first_chunk::<SEED_BYTES>();
-    let (seed, json) = parts.ok_or(DecryptError::Damaged)?;
+    let (seed, json) = data
+        .split_first_chunk::<SEED_BYTES>()
+        .ok_or(DecryptError::Damaged)?;
     let key = (*seed != NO_SEED).then(|| KeyPair::from_seed(seed));
     Ok((key, json.to_vec()))
 }

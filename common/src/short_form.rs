@@ -1,10 +1,12 @@
-//! The short form of what the authority signs, for signers that take only small messages (decision 77).
+//! The short form of the records and directives that the authority signs, for signers that accept
+//! only small messages. See docs/decisions/0077-short-signatures.md.
 //!
-//! Ed25519 needs the whole message, and a recovery's record has kilobytes. The short form stands for it by its kind, chain, number
-//! and digest. The number is in the clear, so that a signer can still refuse a second record of one number.
+//! Ed25519 signs the whole message, called the *long form*, and a recovery record has kilobytes.
+//! The *short form* replaces the message by its kind, chain, number and digest. The number stays
+//! readable, so that a signer can still refuse to sign two records with the same number.
 //!
-//! Either form proves the signature. Validators vote for a record in the short form only on a chain that has adopted it, since
-//! earlier releases cannot verify that form.
+//! A signature over either form authenticates the message. But earlier releases cannot verify the
+//! short form, so validators vote for a record in that form only on a chain that has adopted it.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -14,15 +16,16 @@ use crate::{
     mutant,
 };
 
-/// Version of the parameter records from which a release verifies the short form.
+/// The lowest [`PARAMS_VERSION`](crate::params::PARAMS_VERSION) of a release that can verify the
+/// short form.
 pub const SHORT_FORM_VERSION: u32 = 4;
 
-/// The bytes over which a signature is made.
+/// Which form of a message a signature covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The whole message.
     Long,
-    /// Its [`ShortForm`].
+    /// The message's [`ShortForm`].
     Short,
 }
 
@@ -33,7 +36,7 @@ impl Form {
     }
 }
 
-/// The kind of a message, with its chain.
+/// The kind of a signed message, and the chain that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Subject {
     /// An epoch record.
@@ -42,14 +45,14 @@ pub enum Subject {
     Directive(u64),
 }
 
-/// What stands for a long message.
+/// The summary that is signed instead of a long message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ShortForm {
-    /// Kind and chain.
+    /// Kind and chain of the message.
     pub subject: Subject,
     /// Number of the record or directive.
     pub number: u64,
-    /// SHA-256 of the long form. Of a record that is [its hash](crate::EpochRecord::hash).
+    /// SHA-256 of the long form. For a record, this is [its hash](crate::EpochRecord::hash).
     pub digest: Hash,
 }
 
@@ -77,7 +80,8 @@ impl Signable {
         }
     }
 
-    /// Returns the form in which a key has signed; `None` if it has not.
+    /// Returns the form over which `signature` is a valid signature of `key`; `None` if it is valid
+    /// for neither form.
     pub fn verify(&self, key: &PublicKey, signature: &Signature) -> Option<Form> {
         if key.verify(&self.long, signature) {
             return Some(Form::Long);

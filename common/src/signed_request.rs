@@ -1,8 +1,8 @@
-//! Authentication of a node's requests to the registry: an Ed25519 signature over the request.
+//! Authentication of a node's requests to the registry, by an Ed25519 signature over the request.
 //!
-//! The signature covers method, path with query, SHA-256 of the body, time stamp and counter. The time stamp bounds
-//! how long a request can be held back; the counter, which only grows within one incarnation of a node, makes each
-//! request count once.
+//! The signature covers the method, the path with its query, the SHA-256 of the body, a timestamp
+//! and a counter. The timestamp limits how long an attacker can delay a request. The counter
+//! prevents replays, since it only grows within one incarnation of a node.
 
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
@@ -11,22 +11,22 @@ use crate::{
 
 /// Header with the caller's public key.
 pub const HEADER_KEY: &str = "x-axolotl-key";
-/// Header with the time of signing, milliseconds since 1970.
+/// Header with the time of signing, in milliseconds since 1970.
 pub const HEADER_TIMESTAMP: &str = "x-axolotl-timestamp";
 /// Header with the counter.
 pub const HEADER_COUNTER: &str = "x-axolotl-counter";
 /// Header with the signature.
 pub const HEADER_SIGNATURE: &str = "x-axolotl-signature";
 
-/// Largest difference between the caller's clock and the registry's, milliseconds.
+/// The largest accepted difference between the caller's clock and the registry's.
 pub const MAX_CLOCK_SKEW_MS: u64 = 30_000;
 
-/// The signed part of a request.
+/// The signature of a request, with the other values that its headers carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestSignature {
     /// Key of the signer.
     pub key: PublicKey,
-    /// Time of signing, milliseconds since 1970.
+    /// Time of signing, in milliseconds since 1970.
     pub timestamp_ms: u64,
     /// Counter, larger than that of every earlier request of this node.
     pub counter: u64,
@@ -37,7 +37,7 @@ pub struct RequestSignature {
 /// Why a request is not authentic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestSignatureError {
-    /// A header is missing or unreadable.
+    /// The named header is missing or malformed.
     #[error("header {0} is missing or malformed; node calls are signed")]
     Header(&'static str),
     /// The clocks differ too much.
@@ -45,7 +45,7 @@ pub enum RequestSignatureError {
         "timestamp {timestamp_ms} is more than 30 s from the server's time {now_ms}; synchronise the clock"
     )]
     Clock {
-        /// Time stamp of the request.
+        /// Timestamp of the request.
         timestamp_ms: u64,
         /// Time of the server.
         now_ms: u64,
@@ -56,7 +56,7 @@ pub enum RequestSignatureError {
 }
 
 impl RequestSignatureError {
-    /// Stable name, for programs and logs.
+    /// Returns the stable code, for programs and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Header(_) => "signature_header",
@@ -89,13 +89,8 @@ impl RequestSignature {
         timestamp_ms: u64,
         counter: u64,
     ) -> Self {
-        let signature = key.sign(&request_sign_bytes(
-            method,
-            path,
-            body,
-            timestamp_ms,
-            counter,
-        ));
+        let message = request_sign_bytes(method, path, body, timestamp_ms, counter);
+        let signature = key.sign(&message);
         Self {
             key: key.public(),
             timestamp_ms,
@@ -114,7 +109,8 @@ impl RequestSignature {
         ]
     }
 
-    /// Reads the headers; `get` looks one up by its lower-case name.
+    /// Parses the signature from a request's headers. `get` looks up a header by its lower-case
+    /// name.
     ///
     /// # Errors
     /// Names the first header that is missing or malformed.
@@ -128,6 +124,7 @@ impl RequestSignature {
             text.and_then(|text| text.parse().ok())
                 .ok_or(RequestSignatureError::Header(name))
         }
+
         Ok(Self {
             key: read(HEADER_KEY, get(HEADER_KEY))?,
             timestamp_ms: read(HEADER_TIMESTAMP, get(HEADER_TIMESTAMP))?,
@@ -136,10 +133,11 @@ impl RequestSignature {
         })
     }
 
-    /// Checks time and signature. The caller checks the counter against the highest one seen.
+    /// Checks the timestamp and the signature. To prevent replays, the caller must also check that
+    /// the counter is above the highest one seen from this key.
     ///
     /// # Errors
-    /// When the clocks differ by more than [`MAX_CLOCK_SKEW_MS`] or the signature does not hold.
+    /// When the clocks differ by more than [`MAX_CLOCK_SKEW_MS`], or the signature is invalid.
     pub fn verify(
         &self,
         method: &str,
@@ -153,6 +151,7 @@ impl RequestSignature {
                 now_ms,
             });
         }
+
         let message = request_sign_bytes(method, path, body, self.timestamp_ms, self.counter);
         if self.key.verify(&message, &self.signature) {
             Ok(())
@@ -167,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_change_breaks_the_signature() {
+    fn a_changed_or_expired_request_fails_verification() {
         let key = KeyPair::from_seed(&[3; 32]);
         let signed = RequestSignature::new(&key, "POST", "/health", b"{}", 1_000, 7);
         assert_eq!(signed.verify("POST", "/health", b"{}", 1_000), Ok(()));
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_carry_the_signature() {
+    fn a_signature_round_trips_through_its_headers() {
         let key = KeyPair::from_seed(&[3; 32]);
         let signed = RequestSignature::new(&key, "POST", "/health", b"{}", 1_000, 7);
         let headers = signed.headers();

@@ -1,44 +1,46 @@
-//! Text from outside, for people: a message of another machine must not write over a terminal or begin a line of a log.
+//! Sanitises untrusted text before it is shown to people. Otherwise a message from another machine
+//! could overwrite a terminal's contents, or forge a line in a log.
 
 use std::borrow::Cow;
 
 use serde::{Deserialize, Deserializer};
 
-/// Stands for a character that is not shown (Unicode, "REPLACEMENT CHARACTER").
-const HIDDEN: char = '\u{fffd}';
+/// Replaces a harmful character (Unicode's "REPLACEMENT CHARACTER").
+const REPLACEMENT: char = '\u{fffd}';
 
-/// Whether a character moves the cursor, begins a terminal's control sequence, or reverses the text around it (Unicode Standard
-/// Annex 9, explicit formatting characters).
+/// Returns whether a character moves the cursor, begins a terminal's control sequence, or changes
+/// the direction of the text around it (Unicode Standard Annex 9, explicit formatting characters).
 fn is_harmful(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns text on one line that only shows characters.
+/// Returns the text on one line, with every harmful character replaced.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.chars().any(is_harmful) {
         return text.into();
     }
-    let shown = |c| match c {
+
+    let sanitise = |c| match c {
         '\n' | '\r' | '\t' => ' ',
-        c if is_harmful(c) => HIDDEN,
+        c if is_harmful(c) => REPLACEMENT,
         c => c,
     };
-    text.chars().map(shown).collect()
+    text.chars().map(sanitise).collect()
 }
 
-/// Reads a text as [`printable`] returns it; for `#[serde(deserialize_with)]`.
+/// Deserialises a string and makes it [`printable`], for `#[serde(deserialize_with)]`.
 ///
 /// # Errors
-/// When the value is no text.
+/// When the value is not a string.
 pub fn read<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::Error> {
     let text = <String as Deserialize>::deserialize(d)?;
     Ok(printable(&text).into_owned())
 }
 
-/// As [`read`], for a text that may be absent.
+/// Deserialises an optional string and makes it [`printable`], for `#[serde(deserialize_with)]`.
 ///
 /// # Errors
-/// When the value is neither a text nor `null`.
+/// When the value is neither a string nor `null`.
 pub fn read_option<'de, D: Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
     let text = <Option<String> as Deserialize>::deserialize(d)?;
     Ok(text.map(|text| printable(&text).into_owned()))
@@ -50,7 +52,7 @@ mod tests {
     use crate::registry_api::Notice;
 
     #[test]
-    fn a_message_of_another_machine_is_one_line_of_characters() {
+    fn line_breaks_and_control_characters_in_a_received_message_are_replaced() {
         assert!(matches!(
             printable("no block for 9 s: tiếng Việt"),
             Cow::Borrowed(_)

@@ -1,18 +1,20 @@
-//! SHA-256 of a text, and the proof that a text ends in a certain way for those who do not have its beginning.
+//! SHA-256 with an exportable midstate, which proves how a text ends to someone who lacks its
+//! beginning.
 //!
-//! SHA-256 reads 64 bytes at a time and keeps 32 bytes in between. With these, and the rest of a text, anybody can compute the hash
-//! of the whole ([`Beginning::hash_with`]). To show another end under the same hash one would have to find 32 bytes and a block
-//! that give this hash, which is as hard as to find another text with it.
+//! SHA-256 reads blocks of 64 bytes, and keeps only a state of 32 bytes between them. From that
+//! *midstate* and the rest of the text, anybody can compute the hash of the whole text
+//! ([`Beginning::hash_with`]). To forge another end under the same hash, an attacker would have to
+//! find a state and a block that give this hash, which is as hard as finding a second preimage.
 
 use serde::{Deserialize, Serialize};
 use sha2::{compress256, digest::generic_array::GenericArray};
 
 use crate::ids::Hash;
 
-/// Bytes that SHA-256 reads at a time.
-const BLOCK: usize = 64;
-/// What it keeps at first (FIPS 180-4, 5.3.3).
-const INITIAL: [u32; 8] = [
+/// Size of the blocks that SHA-256 reads.
+const BLOCK_BYTES: usize = 64;
+/// The state of SHA-256 before the first block (FIPS 180-4, 5.3.3).
+const INITIAL_STATE: [u32; 8] = [
     0x6a09_e667,
     0xbb67_ae85,
     0x3c6e_f372,
@@ -23,29 +25,36 @@ const INITIAL: [u32; 8] = [
     0x5be0_cd19,
 ];
 
-/// The beginning of a text, as far as its hash needs it.
+/// The beginning of a text, reduced to what is needed to continue hashing it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beginning {
-    /// What SHA-256 keeps after the whole blocks.
+    /// The state of SHA-256 after the complete blocks.
     state: [u32; 8],
-    /// Bytes in the whole blocks.
+    /// Total length of the complete blocks.
+    #[serde(rename = "bytes")]
     bytes: u64,
-    /// The bytes after them.
+    /// The bytes after the complete blocks, which are not hashed yet.
+    #[serde(rename = "rest")]
     rest: Vec<u8>,
 }
 
 impl Beginning {
-    /// Returns its length, bytes.
+    /// Returns the length of the beginning, in bytes.
     pub fn length(&self) -> u64 {
         self.bytes.saturating_add(self.rest.len() as u64)
     }
 
-    /// Returns the hash of this beginning with an end; `None` when it is the beginning of no text.
+    /// Returns the hash of the text that consists of this beginning and `end`. Returns `None` if no
+    /// text can have this beginning, which is possible because it may come from another machine.
     pub fn hash_with(&self, end: &[u8]) -> Option<Hash> {
-        let is_whole = self.bytes.is_multiple_of(BLOCK as u64) && self.bytes < u64::MAX >> 4;
-        if !is_whole || self.rest.len() >= BLOCK {
+        let has_complete_blocks = self.bytes.is_multiple_of(BLOCK_BYTES as u64);
+        // `finish` computes the length in bits, which must not overflow.
+        let has_valid_length = self.bytes < u64::MAX >> 4;
+        let is_rest_partial_block = self.rest.len() < BLOCK_BYTES;
+        if !(has_complete_blocks && has_valid_length && is_rest_partial_block) {
             return None;
         }
+
         let mut hasher = TextHasher(self.clone());
         hasher.update(end);
         Some(hasher.finish())
@@ -59,60 +68,66 @@ pub struct TextHasher(Beginning);
 impl Default for TextHasher {
     fn default() -> Self {
         Self(Beginning {
-            state: INITIAL,
+            state: INITIAL_STATE,
             bytes: 0,
-            rest: Vec::with_capacity(BLOCK),
+            rest: Vec::with_capacity(BLOCK_BYTES),
         })
     }
 }
 
 impl TextHasher {
-    /// Adds the next bytes.
+    /// Appends bytes to the text.
     pub fn update(&mut self, mut bytes: &[u8]) {
-        let rest = &mut self.0.rest;
-        if !rest.is_empty() {
-            let (first, others) = bytes.split_at(bytes.len().min(BLOCK - rest.len()));
-            rest.extend_from_slice(first);
-            if rest.len() < BLOCK {
+        // First complete the partial block that the previous call left.
+        let partial_block = &mut self.0.rest;
+        if !partial_block.is_empty() {
+            let missing_bytes = BLOCK_BYTES - partial_block.len();
+            let (filling, remainder) = bytes.split_at(bytes.len().min(missing_bytes));
+            partial_block.extend_from_slice(filling);
+            if partial_block.len() < BLOCK_BYTES {
                 return;
             }
-            let mut block = [0; BLOCK];
-            block.copy_from_slice(rest);
-            rest.clear();
+
+            let mut block = [0; BLOCK_BYTES];
+            block.copy_from_slice(partial_block);
+            partial_block.clear();
             self.compress(&block);
-            bytes = others;
+            bytes = remainder;
         }
-        let (whole, others) = bytes.split_at(bytes.len() - bytes.len() % BLOCK);
-        self.compress(whole);
-        self.0.rest.extend_from_slice(others);
+
+        let (complete_blocks, remainder) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
+        self.compress(complete_blocks);
+        self.0.rest.extend_from_slice(remainder);
     }
 
-    /// Reads whole blocks.
+    /// Hashes complete blocks into the state.
     fn compress(&mut self, blocks: &[u8]) {
-        for block in blocks.chunks_exact(BLOCK) {
+        for block in blocks.chunks_exact(BLOCK_BYTES) {
             let block = GenericArray::from_slice(block);
             compress256(&mut self.0.state, std::slice::from_ref(block));
         }
         self.0.bytes += blocks.len() as u64;
     }
 
-    /// Returns the text up to here as a beginning.
+    /// Returns the text so far, in the form from which hashing can be continued.
     pub fn beginning(&self) -> Beginning {
         self.0.clone()
     }
 
     /// Returns the hash of the text.
     pub fn finish(mut self) -> Hash {
-        let bits = 8 * (self.0.bytes + self.0.rest.len() as u64);
-        // A one, as many zeros as are needed, and the length.
-        let zeros = (2 * BLOCK - 9 - self.0.rest.len()) % BLOCK;
-        let mut padding = vec![0; 1 + zeros];
+        // The padding is the byte 0x80, zeros, and the length in 8 bytes (FIPS 180-4, 5.1.1). The
+        // zeros make the padded text end on a block boundary.
+        let length_bits = 8 * (self.0.bytes + self.0.rest.len() as u64);
+        let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.rest.len()) % BLOCK_BYTES;
+        let mut padding = vec![0; 1 + zero_bytes];
         padding[0] = 0x80;
-        padding.extend_from_slice(&bits.to_be_bytes());
+        padding.extend_from_slice(&length_bits.to_be_bytes());
         self.update(&padding);
+
         let mut hash = Hash([0; 32]);
-        for (bytes, number) in hash.0.chunks_exact_mut(4).zip(self.0.state) {
-            bytes.copy_from_slice(&number.to_be_bytes());
+        for (bytes, word) in hash.0.chunks_exact_mut(4).zip(self.0.state) {
+            bytes.copy_from_slice(&word.to_be_bytes());
         }
         hash
     }

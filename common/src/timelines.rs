@@ -1,20 +1,23 @@
-//! The branches of a chain (decision 57). Restart and forced records may drop final blocks, so one height can have a block on
-//! several timelines. Within a timeline it has one.
+//! Timelines, the branches of a chain (decision 57).
+//!
+//! Restart and forced records may drop final blocks, so each of them starts a new timeline. One
+//! height can have different blocks on different timelines, but only one block within a timeline.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ChainRef, Epoch, EpochRecord, Hash, Height, membership::RecordKind};
 
-/// The blocks from the genesis, a restart or a forced recovery on.
+/// A branch of the chain that starts at the genesis, a restart or a forced recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
-    /// The epoch with which it begins, which is also its number.
+    /// The epoch with which the timeline begins, which is also its number.
     pub epoch: Epoch,
     /// Hash of that epoch's record.
     pub record: Hash,
-    /// Its first block. One that the record adopts counts, since the parent timeline may have another there.
+    /// Height of the timeline's first block. A block that the record adopts belongs to this
+    /// timeline, because the parent timeline may have another block at that height.
     pub first: Height,
-    /// Hash of the block that the record adopts.
+    /// Hash of the block that the record adopts, if there is one.
     pub adopts: Option<Hash>,
 }
 
@@ -33,25 +36,29 @@ impl Timeline {
 pub struct Timelines(pub Vec<Timeline>);
 
 impl Timelines {
-    /// Notes a record that took force.
+    /// Adds a timeline if a record that has taken effect starts one.
     pub fn note(&mut self, chain: &ChainRef, record: &EpochRecord) {
-        if matches!(record.kind, RecordKind::Restart | RecordKind::Forced) {
-            let adopts = record
-                .handover
-                .as_ref()
-                .filter(|handover| handover.adopted)
-                .map(|handover| handover.base);
-            self.0.push(Timeline {
-                epoch: record.number,
-                record: record.hash(chain),
-                adopts,
-                first: if adopts.is_some() {
-                    record.base_height
-                } else {
-                    record.base_height.next()
-                },
-            });
+        if !matches!(record.kind, RecordKind::Restart | RecordKind::Forced) {
+            return;
         }
+
+        let adopted_block = record
+            .handover
+            .as_ref()
+            .filter(|handover| handover.adopted)
+            .map(|handover| handover.base);
+        let first_height = if adopted_block.is_some() {
+            record.base_height
+        } else {
+            record.base_height.next()
+        };
+
+        self.0.push(Timeline {
+            epoch: record.number,
+            record: record.hash(chain),
+            first: first_height,
+            adopts: adopted_block,
+        });
     }
 
     /// Returns the newest timeline.
@@ -59,7 +66,7 @@ impl Timelines {
         self.0.last().copied().unwrap_or(Timeline::ORIGINAL)
     }
 
-    /// Returns the timeline of a block.
+    /// Returns the timeline of the block at this height.
     pub fn at(&self, height: Height) -> Timeline {
         self.0
             .iter()
@@ -68,7 +75,7 @@ impl Timelines {
             .unwrap_or(Timeline::ORIGINAL)
     }
 
-    /// Returns the timelines up to that of a block.
+    /// Returns the timelines that start at or below this height.
     #[must_use]
     pub fn up_to(&self, height: Height) -> Self {
         Self(
@@ -80,25 +87,30 @@ impl Timelines {
         )
     }
 
-    /// Returns the highest block that two chains are sure to share; `None` if they are on the same timeline.
+    /// Returns the height of the last block before two chains diverge, or `None` if they have gone
+    /// through the same timelines.
     pub fn shared_with(&self, other: &Self) -> Option<Height> {
-        let common = self
+        let shared_count = self
             .0
             .iter()
             .zip(&other.0)
-            .take_while(|(a, b)| a == b)
+            .take_while(|(ours, theirs)| ours == theirs)
             .count();
-        let later = self.0[common..].iter().chain(&other.0[common..]);
-        later
+
+        // The chains diverge at the lowest block of any timeline that they do not share.
+        let unshared_timelines = self.0[shared_count..]
+            .iter()
+            .chain(&other.0[shared_count..]);
+        unshared_timelines
             .map(|timeline| Height(timeline.first.0.saturating_sub(1)))
             .min()
     }
 
-    /// Whether this chain went through the state that another one has at a height.
+    /// Returns whether this chain went through the state that the other chain has at `height`.
     pub fn includes(&self, other: &Self, height: Height) -> bool {
         self.0.starts_with(&other.0)
             && self
                 .shared_with(other)
-                .is_none_or(|shared| height <= shared)
+                .is_none_or(|last_shared| height <= last_shared)
     }
 }

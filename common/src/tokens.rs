@@ -1,10 +1,14 @@
-//! Tokens, with which a node proves to a registry what it may do.
+//! Tokens, with which a node proves to the registry what it is allowed to do.
 //!
-//! A token is a line `<id>.<secret>` or `<id>.<secret>.<hash>` in a file that the node reads. The hash names the CA by which
-//! the node recognises its registry over TLS. The secret never leaves the machine: a registration
-//! carries a [`TokenProof`], an HMAC-SHA256 (RFC 2104) of the request's signature under the secret, which fits no other
-//! request. The registry derives each secret from its authority key and the token's id; it stores only one that it imported
-//! ([`Token::from_shared_secret`]).
+//! A token is a line `<id>.<secret>` or `<id>.<secret>.<hash>` in a file that the node reads. The
+//! hash identifies the CA by which the node recognises its registry over TLS.
+//!
+//! The secret never leaves the node's machine. Instead a registration carries a [`TokenProof`]: an
+//! HMAC-SHA256 (RFC 2104) of the request's signature under the secret, which is valid for no other
+//! request.
+//!
+//! The registry derives each secret from its authority key and the token's id. The only secret that
+//! it stores is an imported one ([`Token::from_shared_secret`]).
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
@@ -22,18 +26,18 @@ use crate::{
 /// Header with a [`TokenProof`], required for keys that the registry does not know.
 pub const HEADER_TOKEN: &str = "x-axolotl-token";
 
-/// Lengths of a shared secret.
+/// The valid lengths of a shared secret, in bytes.
 pub const SHARED_SECRET_LENGTHS: RangeInclusive<usize> = 16..=512;
 
-const INSTANCE: &str = "instance-";
-const ISSUED: &str = "token-";
+const INSTANCE_PREFIX: &str = "instance-";
+const ISSUED_PREFIX: &str = "token-";
 
-/// Names a token. Not secret.
+/// Identifies a token. The id is not secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TokenId {
-    /// The token of an instance that the registry's runtime runs, by the instance's label.
+    /// The token of a node that the registry starts itself, identified by the instance's label.
     Instance(NodeId),
-    /// A token that the registry issued, by a random number.
+    /// A token that the registry issued, identified by a random number.
     Issued([u8; 8]),
 }
 
@@ -44,11 +48,13 @@ impl TokenId {
     }
 }
 
-/// Why a text is no token, no id of one, and no proof.
+/// Why a text cannot be parsed as a token, a token id or a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseTokenError {
     /// The id is malformed.
-    #[error("expected an id of the form {ISSUED}<16 hexadecimal digits> or {INSTANCE}<label>")]
+    #[error(
+        "expected an id of the form {ISSUED_PREFIX}<16 hexadecimal digits> or {INSTANCE_PREFIX}<label>"
+    )]
     Id,
     /// The secret or the HMAC is missing or malformed.
     #[error("expected one line of the form <id>.<64 hexadecimal digits>[.<64 hexadecimal digits>]")]
@@ -58,8 +64,8 @@ pub enum ParseTokenError {
 impl fmt::Display for TokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Instance(label) => write!(f, "{INSTANCE}{label}"),
-            Self::Issued(number) => write!(f, "{ISSUED}{}", hex::encode(number)),
+            Self::Instance(label) => write!(f, "{INSTANCE_PREFIX}{label}"),
+            Self::Issued(number) => write!(f, "{ISSUED_PREFIX}{}", hex::encode(number)),
         }
     }
 }
@@ -68,13 +74,16 @@ impl FromStr for TokenId {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<Self, ParseTokenError> {
-        if let Some(label) = text.strip_prefix(INSTANCE) {
+        if let Some(label) = text.strip_prefix(INSTANCE_PREFIX) {
             return label
                 .parse()
                 .map(Self::Instance)
                 .map_err(|_| ParseTokenError::Id);
         }
-        let digits = text.strip_prefix(ISSUED).ok_or(ParseTokenError::Id)?;
+
+        let digits = text
+            .strip_prefix(ISSUED_PREFIX)
+            .ok_or(ParseTokenError::Id)?;
         let mut number = [0; 8];
         hex::decode_to_slice(digits, &mut number).map_err(|_| ParseTokenError::Id)?;
         Ok(Self::Issued(number))
@@ -110,21 +119,21 @@ impl utoipa::ToSchema for TokenId {}
 /// SHA-256 of the public key of a registry's CA, as `SubjectPublicKeyInfo` (RFC 5280, section 4.1).
 pub type CaHash = [u8; 32];
 
-fn digits(text: &str) -> Result<[u8; 32], ParseTokenError> {
+fn parse_32_hex_bytes(text: &str) -> Result<[u8; 32], ParseTokenError> {
     let mut bytes = [0; 32];
     hex::decode_to_slice(text, &mut bytes).map_err(|_| ParseTokenError::Form)?;
     Ok(bytes)
 }
 
-/// Returns the hash of the CA that a join token names.
+/// Returns the hash of the CA that the token in `text` names, if there is one.
 pub fn ca_hash_in(text: &str) -> Option<CaHash> {
     text.trim().parse::<Token>().ok()?.ca
 }
 
-/// Reads `<id>.<64 hexadecimal digits>`.
-fn parse(text: &str) -> Result<(TokenId, [u8; 32]), ParseTokenError> {
+/// Parses `<id>.<64 hexadecimal digits>`, the form of both a token and a proof.
+fn parse_id_and_bytes(text: &str) -> Result<(TokenId, [u8; 32]), ParseTokenError> {
     let (id, rest) = text.split_once('.').ok_or(ParseTokenError::Form)?;
-    let bytes = digits(rest)?;
+    let bytes = parse_32_hex_bytes(rest)?;
     Ok((id.parse()?, bytes))
 }
 
@@ -143,17 +152,20 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns the token that stands for a shared secret: free text, which release 6eadb4c used as its join token. Text in the
-    /// form of a token is none, so that a damaged token is reported as such.
+    /// Derives a token from a shared secret: free text, which release 6eadb4c used as its join
+    /// token. Returns `None` if the text is not a valid shared secret.
     pub fn from_shared_secret(text: &str) -> Option<Self> {
-        let has_id = text
+        // Text that starts like a token is never taken for a shared secret. Otherwise a damaged
+        // token would not be reported as malformed.
+        let starts_with_token_id = text
             .split_once('.')
             .is_some_and(|(id, _)| id.parse::<TokenId>().is_ok());
-        let fits = SHARED_SECRET_LENGTHS.contains(&text.len())
+        let is_well_formed = SHARED_SECRET_LENGTHS.contains(&text.len())
             && text.bytes().all(|byte| byte.is_ascii_graphic());
-        if has_id || !fits {
+        if starts_with_token_id || !is_well_formed {
             return None;
         }
+
         let derive = |part: &[u8]| -> [u8; 32] {
             hmac(text.as_bytes(), part).finalize().into_bytes().into()
         };
@@ -164,13 +176,16 @@ impl Token {
         })
     }
 
-    /// Reads a token or a shared secret.
+    /// Parses the content of a token file, which is a token or a shared secret.
     ///
     /// # Errors
     /// When the text is neither.
     pub fn from_file_content(text: &str) -> Result<Self, ParseTokenError> {
         let text = text.trim();
-        Self::from_shared_secret(text).map_or_else(|| text.parse(), Ok)
+        match Self::from_shared_secret(text) {
+            Some(token) => Ok(token),
+            None => text.parse(),
+        }
     }
 
     /// Returns the id.
@@ -183,7 +198,7 @@ impl Token {
         self.ca
     }
 
-    /// Returns the token as the line that its file holds.
+    /// Returns the line that the token's file holds, including the secret.
     pub fn reveal(&self) -> Zeroizing<String> {
         let secret = Zeroizing::new(hex::encode(self.secret.as_slice()));
         let ca = self.ca.map(|ca| format!(".{}", hex::encode(ca)));
@@ -214,12 +229,13 @@ impl FromStr for Token {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<Self, ParseTokenError> {
-        // The id has no point.
-        let (text, ca) = match text.match_indices('.').nth(1) {
-            Some((at, _)) => (&text[..at], Some(digits(&text[at + 1..])?)),
+        // An id contains no dot, so a second dot begins the hash of the CA.
+        let (id_and_secret, ca) = match text.match_indices('.').nth(1) {
+            Some((dot, _)) => (&text[..dot], Some(parse_32_hex_bytes(&text[dot + 1..])?)),
             None => (text, None),
         };
-        let (id, secret) = parse(text)?;
+
+        let (id, secret) = parse_id_and_bytes(id_and_secret)?;
         let secret = Zeroizing::new(secret);
         Ok(Self { id, secret, ca })
     }
@@ -228,7 +244,7 @@ impl FromStr for Token {
 /// Proof that the signer of one request has a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenProof {
-    /// The token.
+    /// Id of the token.
     pub id: TokenId,
     hmac: [u8; 32],
 }
@@ -243,7 +259,7 @@ impl FromStr for TokenProof {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<Self, ParseTokenError> {
-        let (id, hmac) = parse(text)?;
+        let (id, hmac) = parse_id_and_bytes(text)?;
         Ok(Self { id, hmac })
     }
 }
@@ -252,16 +268,18 @@ impl FromStr for TokenProof {
 #[derive(Clone)]
 pub struct TokenKey {
     key: Zeroizing<[u8; 32]>,
-    /// What every token names.
+    /// Hash of the registry's CA, which is included in every token.
     ca: Option<CaHash>,
-    /// The one token whose secret is not derived.
+    /// The token made from a shared secret, if any. It is the only one whose secret is not derived.
     imported: Option<Token>,
 }
 
 impl TokenKey {
-    /// Derives the key from the authority's: a registry that lost its store accepts the tokens of its instances.
+    /// Derives the key from the authority key, so that a registry that has lost its store still
+    /// accepts the tokens of its instances.
     ///
-    /// The key is the hash of a signature, which for Ed25519 depends on nothing but key and message (RFC 8032).
+    /// The key is the hash of a signature. That is reproducible because an Ed25519 signature
+    /// depends only on the key and the message (RFC 8032).
     pub fn derive(authority: &KeyPair) -> Self {
         let signature = Zeroizing::new(authority.sign(domain::TOKEN_KEY).0);
         Self::from_signature(&signature)
@@ -276,14 +294,14 @@ impl TokenKey {
         }
     }
 
-    /// Returns the key for tokens that name the registry's CA.
+    /// Makes all tokens of this key name the registry's CA.
     #[must_use]
     pub fn with_ca(self, ca: CaHash) -> Self {
         let ca = Some(ca);
         Self { ca, ..self }
     }
 
-    /// Returns the key that also knows a token made from a shared secret.
+    /// Makes this key also accept a token that was made from a shared secret.
     #[must_use]
     pub fn with_imported(self, imported: Option<Token>) -> Self {
         Self { imported, ..self }
@@ -297,6 +315,7 @@ impl TokenKey {
                 ..imported.clone()
             };
         }
+
         let secret = hmac(self.key.as_slice(), id.to_string().as_bytes());
         Token {
             secret: Zeroizing::new(secret.finalize().into_bytes().into()),
@@ -305,17 +324,15 @@ impl TokenKey {
         }
     }
 
-    /// Returns the secret by which replicas recognise one another. No token has it: an id contains no space.
+    /// Returns the secret by which the registry's replicas recognise one another. It differs from
+    /// the secret of every token, because its HMAC input contains a space and no token id does.
     pub fn replica_secret(&self) -> String {
-        hex::encode(
-            hmac(self.key.as_slice(), b"replica secret")
-                .finalize()
-                .into_bytes(),
-        )
+        let secret = hmac(self.key.as_slice(), b"replica secret");
+        hex::encode(secret.finalize().into_bytes())
     }
 
-    /// Returns whether the signer of `request` has the token that `proof` names. Takes the same time for every wrong
-    /// proof.
+    /// Returns whether the signer of `request` has the token that `proof` names. The comparison
+    /// takes constant time, so that its duration reveals nothing about the right proof.
     pub fn accepts(&self, proof: &TokenProof, request: &RequestSignature) -> bool {
         let expected = self.token(proof.id.clone()).hmac(request);
         expected.verify_slice(&proof.hmac).is_ok()
@@ -338,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_holds_for_one_token_and_one_request() {
+    fn a_proof_is_valid_only_for_its_token_request_and_registry() {
         let registry = TokenKey::derive(&KeyPair::from_seed(&[9; 32]));
         let id = TokenId::Instance(NodeId::numbered(5));
         let line = registry.token(id.clone()).reveal();
@@ -385,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_tokens() {
+    fn malformed_tokens_are_refused() {
         let digits = "0".repeat(64);
         for bad in [
             String::new(),

@@ -1,10 +1,10 @@
-//! Environment variables that look as if they were meant for a program of Axolotl, but are not read by it. The
-//! programs themselves read the environment.
+//! Finds environment variables that look as if they were meant for an Axolotl program, but that no
+//! program reads. The caller passes in the names: this module does not read the environment.
 
-/// Prefix of every variable of Axolotl's own scripts and tools. No setting of a node or a registry has this prefix.
+/// Prefix of the variables of Axolotl's scripts and tools. No node or registry setting has it.
 const PREFIX: &str = "AXOLOTL_";
-/// Variables with that prefix that the tool, the scripts and the tests of this repository read.
-const OF_SCRIPTS: [&str; 27] = [
+/// The variables with [`PREFIX`] that the CLI, the scripts and the tests of this repository read.
+const TOOL_VARIABLES: [&str; 27] = [
     "AXOLOTL_ADMIN_TOKEN_FILE",
     "AXOLOTL_BIN",
     "AXOLOTL_CASES",
@@ -34,26 +34,29 @@ const OF_SCRIPTS: [&str; 27] = [
     "AXOLOTL_WRITE_DOCS",
 ];
 
-/// Returns one line for each of `names` that nothing reads. This deserves a warning and no more: Kubernetes and
-/// Docker links put such variables (`AXOLOTL_SERVICE_HOST`) into containers by themselves.
+/// Returns a warning for each of `names` that starts with `AXOLOTL_` and that nothing reads. Such a
+/// variable must not be an error: Kubernetes and Docker links add some, such as
+/// `AXOLOTL_SERVICE_HOST`, to containers by themselves.
 ///
-/// `reader` is the program that does not read the variable, `help` the command that lists the variables that it
-/// reads, and `is_setting` returns whether the program reads a variable.
+/// `program` names the running program, `help_command` is the command that lists its variables, and
+/// `is_setting` returns whether the program reads a variable.
 pub fn unread(
     mut names: Vec<String>,
-    reader: &str,
-    help: &str,
+    program: &str,
+    help_command: &str,
     is_setting: impl Fn(&str) -> bool,
 ) -> Vec<String> {
     names.sort();
     names
         .into_iter()
-        .filter(|name| name.starts_with(PREFIX) && !OF_SCRIPTS.contains(&name.as_str()))
-        .map(|name| match &name[PREFIX.len()..] {
-            meant if is_setting(meant) => {
-                format!("{name} is not read by the {reader}: the variable is called {meant}")
+        .filter(|name| name.starts_with(PREFIX) && !TOOL_VARIABLES.contains(&name.as_str()))
+        .map(|name| {
+            let unprefixed = &name[PREFIX.len()..];
+            if is_setting(unprefixed) {
+                format!("{name} is not read by the {program}: the variable is called {unprefixed}")
+            } else {
+                format!("{name} is not read by the {program}: `{help_command}` lists what is")
             }
-            _ => format!("{name} is not read by the {reader}: `{help}` lists what is"),
         })
         .collect()
 }

@@ -1,7 +1,8 @@
 //! Versions that a program announces, so that nodes of different releases work together.
 //!
-//! A new version of a message has a gossip topic or a libp2p protocol of its own, so that only peers that have it receive
-//! it. What a node receives all the same is ignored, and costs the sender nothing.
+//! A new version of a message gets its own gossip topic or libp2p protocol, so that only peers that
+//! support the version receive it. A node ignores a message of an unknown version that reaches it
+//! nevertheless, and does not penalise the sender.
 
 use std::fmt;
 
@@ -22,16 +23,16 @@ pub struct Versions {
     pub protocol_to: u32,
     /// Format of the data directory.
     pub data_format: u32,
-    /// Newest fork of Ethereum that the program can follow from a record on.
+    /// Newest fork of Ethereum that the program can activate by a record.
     #[serde(default)]
     pub fork: Fork,
     /// Whether the program can follow a chain whose seats have owners.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub owners: bool,
-    /// Whether the program can follow a chain whose owners have a charter, and refuses barred peers.
+    /// Whether the program supports chains whose owners have a charter, and refuses barred peers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub charter: bool,
-    /// Version of the parameter records that the program can follow; 0 for none.
+    /// Newest version of parameter records that the program supports; 0 if it supports none.
     #[serde(default)]
     pub params: u32,
 }
@@ -50,18 +51,18 @@ impl Versions {
         }
     }
 
-    /// Whether the program can follow a chain with these owners.
+    /// Returns whether the program supports a chain with these owners and, if any, their charter.
     pub fn follows(&self, ownership: &Ownership) -> bool {
         self.owners && (self.charter || ownership.charter.is_none())
     }
 
-    /// Whether two programs have a version of the protocol in common.
+    /// Returns whether two programs have a version of the protocol in common.
     pub const fn speaks_with(&self, other: &Self) -> bool {
         self.protocol_from <= other.protocol_to && other.protocol_from <= self.protocol_to
     }
 }
 
-/// The versions of programs that announce none.
+/// The versions that are assumed for a program that announces none.
 impl Default for Versions {
     fn default() -> Self {
         Self {
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_with_a_common_version_speak_with_each_other() {
+    fn programs_are_compatible_only_if_their_protocol_ranges_overlap() {
         let range = |protocol_from, protocol_to| Versions {
             protocol_from,
             protocol_to,

@@ -11,7 +11,7 @@ use crate::{
     membership::ValidatorSet,
 };
 
-/// One vote.
+/// A validator's prevote or precommit, without its signature.
 #[derive(
     Clone,
     Copy,
@@ -52,7 +52,7 @@ impl Vote {
         )
     }
 
-    /// Returns a key that orders the votes of one validator as an honest validator signs them.
+    /// Returns a key that sorts one validator's votes in the order in which it must sign them.
     pub fn position(&self) -> (Height, Epoch, Round, VoteKind) {
         (self.height, self.epoch, self.round, self.kind)
     }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Name of a zone, such as `eu-west-1a`.
 ///
-/// One to 63 characters of `a-z A-Z 0-9 - _ .`, with a letter or digit first and last: what Kubernetes takes as the value of
-/// a label.
+/// It has the syntax of a Kubernetes label value: 1 to 63 characters of `a-z A-Z 0-9 - _ .`, with a
+/// letter or digit first and last.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zone(String);
 
-/// A text is no name of a zone.
+/// The error for a text that is not a valid [`Zone`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "zone: {text:?} is not 1 to {} characters of a-z, A-Z, 0-9, '-', '_' and '.', with a letter or digit first and last",
@@ -36,14 +36,14 @@ impl FromStr for Zone {
     type Err = ZoneError;
 
     fn from_str(name: &str) -> Result<Self, ZoneError> {
-        let plain = |c: char| c.is_ascii_alphanumeric();
-        let fits = (1..=Self::MAX_LEN).contains(&name.len())
-            && name.starts_with(plain)
-            && name.ends_with(plain)
-            && name
-                .chars()
-                .all(|c| plain(c) || ['-', '_', '.'].contains(&c));
-        if fits {
+        let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
+        let is_allowed = |c: char| is_alphanumeric(c) || ['-', '_', '.'].contains(&c);
+        let is_valid = (1..=Self::MAX_LEN).contains(&name.len())
+            && name.starts_with(is_alphanumeric)
+            && name.ends_with(is_alphanumeric)
+            && name.chars().all(is_allowed);
+
+        if is_valid {
             Ok(Self(name.to_owned()))
         } else {
             let text = name.to_owned();
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_values_of_labels() {
+    fn a_zone_name_must_be_a_valid_kubernetes_label_value() {
         for good in ["a", "eu-west-1a", "Rack_7.b", &"z".repeat(63)] {
             assert_eq!(good.parse::<Zone>().unwrap().as_str(), good);
         }

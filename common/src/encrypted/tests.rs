@@ -1,9 +1,10 @@
-//! Encrypted data comes back with its password only, and damage is distinguished from a wrong password.
+//! Tests that data decrypts only with its password, and that damage is distinguished from a wrong
+//! password.
 
 use super::*;
 
 #[test]
-fn data_comes_back_with_its_password_and_for_its_purpose_only() {
+fn data_decrypts_only_with_the_same_password_and_purpose() {
     let data = b"a secret of some length";
     let bytes = encrypt(Purpose::Key, "password", data);
     assert_eq!(bytes.len(), data.len() + ADDED_BYTES);
@@ -20,7 +21,7 @@ fn data_comes_back_with_its_password_and_for_its_purpose_only() {
 }
 
 #[test]
-fn damage_is_found_before_the_password_is_tried() {
+fn damaged_newer_or_foreign_data_is_not_reported_as_a_wrong_password() {
     let bytes = encrypt(Purpose::BackUp, "password", b"data");
     for at in [MAGIC.len() + 1, bytes.len() / 2, bytes.len() - 1] {
         let mut damaged = bytes.clone();
@@ -41,7 +42,7 @@ fn damage_is_found_before_the_password_is_tried() {
 }
 
 #[test]
-fn short_data_with_a_right_checksum_is_damaged() {
+fn truncated_data_with_a_valid_checksum_is_reported_as_damaged() {
     let mut bytes = MAGIC.to_vec();
     bytes.push(VERSION);
     bytes.extend_from_slice(&[0; 20]);
@@ -52,7 +53,7 @@ fn short_data_with_a_right_checksum_is_damaged() {
 }
 
 #[test]
-fn what_was_encrypted_with_a_byte_order_mark_opens_without_it() {
+fn data_encrypted_with_a_byte_order_mark_in_the_password_decrypts_without_the_mark() {
     let bytes = encrypt(Purpose::Key, "\u{feff}green pond", b"seed");
     assert_eq!(
         *decrypt(Purpose::Key, "green pond", &bytes).unwrap(),

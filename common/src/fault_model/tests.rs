@@ -13,7 +13,7 @@ fn enforced_survivors_share_an_honest_validator_with_quorums_and_each_other() {
 }
 
 #[test]
-fn only_multiples_of_three_recover_automatically_under_byzantine() {
+fn the_byzantine_model_recovers_automatically_only_if_the_set_size_is_a_multiple_of_three() {
     let recovers = |n: &usize| {
         FaultModel::Byzantine
             .warning(QuorumRule::Byzantine, *n)

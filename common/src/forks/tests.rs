@@ -10,7 +10,7 @@ fn activate(fork: Fork, height: u64) -> ForkChange {
 }
 
 #[test]
-fn a_fork_has_a_name_even_if_a_later_release_made_it() {
+fn known_and_unknown_forks_round_trip_through_their_names() {
     for (fork, name) in [
         (Fork::PRAGUE, "prague"),
         (Fork::OSAKA, "osaka"),
@@ -30,7 +30,7 @@ fn a_fork_has_a_name_even_if_a_later_release_made_it() {
 }
 
 #[test]
-fn a_fork_is_followed_from_its_height_on() {
+fn a_scheduled_fork_applies_from_its_height_unless_it_is_cancelled() {
     let schedule = ForkSchedule::default();
     let next = schedule.with(activate(Fork::OSAKA, 20), Height(10), Fork::PRAGUE);
     let next = next.unwrap();
@@ -52,7 +52,7 @@ fn a_fork_is_followed_from_its_height_on() {
 }
 
 #[test]
-fn a_block_carries_no_change_without_effect() {
+fn redundant_conflicting_or_late_fork_changes_are_refused() {
     let scheduled = ForkSchedule {
         in_force: Fork::PRAGUE,
         next: Some(ForkActivation {

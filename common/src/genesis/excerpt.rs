@@ -1,4 +1,5 @@
-//! The end of a genesis document, which can be checked against the genesis hash without the accounts.
+//! The end of a genesis document, which can be verified against the genesis hash without the
+//! accounts. SHA-256 resumes from its saved state after the accounts: see [`crate::text_hash`].
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,42 +11,56 @@ use crate::{
     text_hash::{Beginning, TextHasher},
 };
 
-/// Longest text that is parsed, bytes. The largest set of validators and owners takes about 50 KB.
+/// Longest text that is parsed. The largest set of validators and owners takes about 50 KB.
 const MAX_TEXT_BYTES: usize = 4 << 20;
 
-/// The canonical text of a genesis after `alloc`. Every field that nodes read sorts after that one.
+/// The canonical text of a genesis after `alloc`. Every field that nodes read sorts after `alloc`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisExcerpt {
     /// The state of SHA-256 before `text`.
     prefix: Beginning,
-    /// Starts with the comma before a field, or with the opening brace.
+    /// The rest of the document. It starts with the comma before a field, or with the opening brace
+    /// if no field precedes it.
     text: String,
 }
 
 impl GenesisExcerpt {
-    /// Returns the excerpt of a whole document, or of one whose text up to the end of its `accounts` is known.
+    /// Returns the excerpt of a document; `None` if the excerpt would not yield the genesis hash.
+    ///
+    /// If the accounts are not in `document`, then `accounts` must be the state of SHA-256 after
+    /// them.
     pub fn of(document: &GenesisDocument, accounts: Option<&Beginning>) -> Option<Self> {
-        let fields = document.value().as_object()?.iter();
-        let later = fields
+        let fields_after_alloc = document
+            .value()
+            .as_object()?
+            .iter()
             .filter(|(name, _)| name.as_str() > "alloc")
-            .map(|(name, value)| (name.clone(), value.clone()));
-        let text = text_after_accounts(&Value::Object(later.collect()))?;
-        let excerpt = match accounts.filter(|accounts| accounts.length() > 0) {
-            Some(accounts) => Self {
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
+        let text = text_after_accounts(&Value::Object(fields_after_alloc))?;
+
+        let excerpt = match accounts {
+            Some(accounts) if accounts.length() > 0 => Self {
                 prefix: accounts.clone(),
                 text,
             },
-            None => {
-                let (whole, mut hasher) = (document.value().to_string(), TextHasher::default());
-                let (start, end) = whole.split_at_checked(whole.len().checked_sub(text.len())?)?;
-                hasher.update(start.as_bytes());
-                Self {
-                    prefix: hasher.beginning(),
-                    text: end.to_owned(),
-                }
-            }
+            _ => Self::from_last_bytes(document, text.len())?,
         };
         (excerpt.hash()? == document.hash()).then_some(excerpt)
+    }
+
+    /// Keeps the last `length` bytes of a document's canonical text, and hashes all before them.
+    fn from_last_bytes(document: &GenesisDocument, length: usize) -> Option<Self> {
+        let whole_text = document.value().to_string();
+        let prefix_length = whole_text.len().checked_sub(length)?;
+        let (prefix, text) = whole_text.split_at_checked(prefix_length)?;
+
+        let mut hasher = TextHasher::default();
+        hasher.update(prefix.as_bytes());
+        Some(Self {
+            prefix: hasher.beginning(),
+            text: text.to_owned(),
+        })
     }
 
     /// Computes the hash of the whole document; `None` if the prefix is malformed.

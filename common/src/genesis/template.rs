@@ -1,8 +1,9 @@
-//! Genesis templates: geth's genesis JSON without validators, from which a registry forms the genesis of a chain.
+//! Genesis templates: geth's genesis JSON without validators, from which a registry builds the
+//! genesis of a chain.
 //!
-//! A template may have an `axolotl` object with any of its fields but those that the registry adds: the validators and
-//! the authority key. Fields that are left out get the defaults of the release that forms the genesis, and the
-//! document names them, so that no later release reads another value.
+//! A template may have an `axolotl` object with any field except those that the registry adds: the
+//! validators and the authority key. Omitted fields get the defaults of the release that builds the
+//! genesis. The genesis spells those defaults out, so that no later release assumes other values.
 
 use std::fmt;
 
@@ -11,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     AxolotlGenesis, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, FieldFault,
-    GenesisDocument, GenesisError, Timing, chain_config, check_numbers, dev_alloc,
+    GenesisDocument, GenesisError, Timing, chain_config, check_numbers, dev_alloc, field_error,
     text_after_accounts,
 };
 use crate::{
@@ -24,29 +25,33 @@ use crate::{
     text_hash::Beginning,
 };
 
-/// Largest template that is held in memory, bytes: some 25,000 accounts with a balance. Each node receives its genesis in the
-/// answer to its registration, and a registry of 256 MB holds several such answers at once. A larger one stays in a file.
+/// Largest template that is held in memory: some 25,000 accounts with a balance. Each node receives
+/// its genesis in the response to its registration, and a registry with 256 MB of memory must hold
+/// several such responses at once. The accounts of a larger template stay in a file.
 pub const MAX_TEMPLATE_BYTES: usize = 2 << 20;
-/// `axolotl.timing.batchTimeoutMs` where a template has neither that nor `minBlockIntervalMs`: at light load a chain stores at
-/// most four blocks a second in the long run.
+/// `axolotl.timing.batchTimeoutMs` of a template that sets neither this nor `minBlockIntervalMs`.
+/// At light load a chain then stores at most four blocks a second in the long run.
 pub const DEFAULT_BATCH_TIMEOUT_MS: u64 = 250;
-/// Fields of the `axolotl` object that the registry adds.
-const ADDED: [(&str, &str); 2] = [
+/// Name and full path of each field of the `axolotl` object that the registry adds.
+const FIELDS_ADDED_BY_REGISTRY: [(&str, &str); 2] = [
     ("validators", "axolotl.validators"),
     ("authorityKey", "axolotl.authorityKey"),
 ];
-const SHORT_SIGNATURES: &str = "shortSignatures";
-/// Parts of a document in which nothing is filled in: there a field that the template lacks is a difference.
-const COMPLETE: [&str; 2] = ["alloc", "config"];
-/// Longest value that a difference shows, characters: code of contracts has thousands.
-const SHOWN_CHARS: usize = 48;
+const SHORT_SIGNATURES_FIELD: &str = "shortSignatures";
+/// Objects that are copied from a template without defaults. In them, a field that only the chain's
+/// genesis has is a difference.
+const OBJECTS_WITHOUT_DEFAULTS: [&str; 2] = ["alloc", "config"];
+/// Length at which a displayed value is truncated. Contract code has thousands of characters.
+const MAX_DISPLAYED_CHARS: usize = 48;
 
 /// A genesis document without validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisTemplate {
+    /// All top-level fields except `axolotl`.
     document: Map<String, Value>,
     axolotl: Map<String, Value>,
-    /// The canonical text up to the end of the accounts, where they are in a file and not in `document`.
+    /// If the accounts are in a file and not in `document`: the state of SHA-256 after the
+    /// canonical text up to their end.
     accounts: Option<Beginning>,
 }
 
@@ -62,31 +67,38 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Lists the first few, which say which chain it is.
-    pub fn summary(all: &[Self]) -> String {
-        const SHOWN: usize = 5;
-        let mut shown: Vec<String> = all.iter().take(SHOWN).map(ToString::to_string).collect();
-        if all.len() > SHOWN {
-            shown.push(format!("and {} more", all.len() - SHOWN));
+    /// Describes the first few differences, which suffice to recognise the chain.
+    pub fn summary(differences: &[Self]) -> String {
+        const MAX_LISTED: usize = 5;
+        let mut parts: Vec<String> = differences
+            .iter()
+            .take(MAX_LISTED)
+            .map(ToString::to_string)
+            .collect();
+        if differences.len() > MAX_LISTED {
+            parts.push(format!("and {} more", differences.len() - MAX_LISTED));
         }
-        shown.join("; ")
+        parts.join("; ")
     }
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = |value: &Option<Value>| match value {
-            None => "nothing".to_owned(),
-            Some(value) => {
-                let text = value.to_string();
-                match text.char_indices().nth(SHOWN_CHARS) {
-                    None => text,
-                    Some((end, _)) => format!("{}…", &text[..end]),
-                }
-            }
-        };
-        let (template, chain) = (shown(&self.template), shown(&self.chain));
+        let template = abbreviate(self.template.as_ref());
+        let chain = abbreviate(self.chain.as_ref());
         write!(f, "{}: {template}, the chain has {chain}", self.field)
+    }
+}
+
+/// Formats a value as JSON, truncated to [`MAX_DISPLAYED_CHARS`].
+fn abbreviate(value: Option<&Value>) -> String {
+    let Some(value) = value else {
+        return "nothing".to_owned();
+    };
+    let text = value.to_string();
+    match text.char_indices().nth(MAX_DISPLAYED_CHARS) {
+        None => text,
+        Some((end, _)) => format!("{}…", &text[..end]),
     }
 }
 
@@ -94,7 +106,7 @@ impl GenesisTemplate {
     /// Reads a template from JSON text.
     ///
     /// # Errors
-    /// When the text is no JSON object, or names what the registry adds.
+    /// When the text is not a JSON object, or has a field that the registry adds.
     pub fn parse(text: &[u8]) -> Result<Self, GenesisError> {
         let not_json = |error: serde_json::Error| GenesisError::NotJson {
             detail: error.to_string(),
@@ -105,17 +117,16 @@ impl GenesisTemplate {
             Some(Value::Object(axolotl)) => axolotl,
             Some(_) => {
                 let detail = "expected an object".to_owned();
-                let fault = FieldFault::Unreadable { detail };
-                return Err(GenesisError::Field {
-                    field: "axolotl",
-                    fault,
-                });
+                return Err(field_error("axolotl", FieldFault::Unreadable { detail }));
             }
         };
-        if let Some((_, field)) = ADDED.iter().find(|(name, _)| axolotl.contains_key(*name)) {
-            let fault = FieldFault::AddedByRegistry;
-            return Err(GenesisError::Field { field, fault });
+
+        for (name, path) in FIELDS_ADDED_BY_REGISTRY {
+            if axolotl.contains_key(name) {
+                return Err(field_error(path, FieldFault::AddedByRegistry));
+            }
         }
+
         Ok(Self {
             document,
             axolotl,
@@ -123,7 +134,8 @@ impl GenesisTemplate {
         })
     }
 
-    /// Returns the template with accounts that stay in a file, in place of its own.
+    /// Replaces the template's accounts by accounts that stay in a file. `accounts` is the state of
+    /// SHA-256 after the canonical text up to their end.
     #[must_use]
     pub fn with_accounts_in_file(mut self, accounts: Beginning) -> Self {
         self.document.remove("alloc");
@@ -133,38 +145,43 @@ impl GenesisTemplate {
 
     /// Returns whether the template asks for short signatures; `None` if it leaves that open.
     pub fn short_signatures(&self) -> Option<bool> {
-        self.axolotl.get(SHORT_SIGNATURES)?.as_bool()
+        self.axolotl.get(SHORT_SIGNATURES_FIELD)?.as_bool()
     }
 
-    /// Returns the template with short signatures, unless it names that field itself.
+    /// Switches short signatures on, unless the template sets that field itself.
     #[must_use]
     pub fn preferring_short_signatures(mut self) -> Self {
-        self.axolotl.entry(SHORT_SIGNATURES).or_insert(true.into());
+        self.axolotl
+            .entry(SHORT_SIGNATURES_FIELD)
+            .or_insert(true.into());
         self
     }
 
-    /// Returns the template with compact storage, unless it names that field itself.
+    /// Switches compact storage on, unless the template sets that field itself.
     #[must_use]
     pub fn preferring_compact_storage(mut self) -> Self {
         self.axolotl.entry("compactStorage").or_insert(true.into());
         self
     }
 
-    /// Returns its `alloc` object, unless the accounts are in a file.
+    /// Returns the `alloc` object, unless the accounts are in a file.
     pub fn alloc_mut(&mut self) -> Option<&mut Map<String, Value>> {
         self.document.get_mut("alloc")?.as_object_mut()
     }
 
-    /// Returns the template of a development chain: chain id 7777, and ten accounts whose keys everybody knows.
+    /// Returns the template of a development chain: chain id 7777, and ten funded accounts whose
+    /// private keys are publicly known.
     pub fn development(timing: &Timing) -> Self {
         let mut document = Map::new();
         document.insert("config".to_owned(), chain_config(DEV_CHAIN_ID));
         document.insert("alloc".to_owned(), dev_alloc().into());
+
         let mut axolotl = Map::new();
         axolotl.insert("timing".to_owned(), json!(timing));
         axolotl.insert("unprotectedTransactions".to_owned(), true.into());
         axolotl.insert(super::FEE_MULTIPLE_FIELD.to_owned(), 1.into());
         axolotl.insert("development".to_owned(), true.into());
+
         Self {
             document,
             axolotl,
@@ -172,17 +189,21 @@ impl GenesisTemplate {
         }
     }
 
-    /// Returns the keys that the template's owners name as the first validators. Empty without owners, and where they are
-    /// malformed, which [`Self::form`] reports.
+    /// Returns the keys that the template's owners list as the first validators. The list is empty
+    /// if there are no owners, or if they are malformed, which [`Self::form`] reports.
     pub fn validator_keys(&self) -> Vec<PublicKey> {
-        let owners = self.axolotl.get("owners");
-        let owners = owners.and_then(|owners| Vec::<Founder>::deserialize(owners).ok());
-        let owners = owners.into_iter().flatten();
-        owners.flat_map(|owner| owner.validators).collect()
+        let Some(owners) = self.axolotl.get("owners") else {
+            return Vec::new();
+        };
+        Vec::<Founder>::deserialize(owners)
+            .unwrap_or_default()
+            .into_iter()
+            .flat_map(|owner| owner.validators)
+            .collect()
     }
 
-    /// Returns the genesis of a chain with these validators. `timestamp`, in seconds since 1970, is the time of block 0
-    /// where the template has none.
+    /// Builds the genesis of a chain with these validators. `timestamp`, in seconds since 1970, is
+    /// the time of block 0 unless the template sets one.
     ///
     /// # Errors
     /// When the chain id or a field of the `axolotl` object is missing or wrong.
@@ -192,145 +213,179 @@ impl GenesisTemplate {
         authority: &PublicKey,
         timestamp: u64,
     ) -> Result<GenesisDocument, GenesisError> {
+        let mut fields = self.axolotl_with_new_chain_defaults();
+        fields.insert("validators".to_owned(), json!(validators));
+        fields.insert("authorityKey".to_owned(), json!(authority));
+
+        // Parsing the object and serializing it again spells out the remaining defaults.
+        let axolotl = AxolotlGenesis::deserialize(Value::Object(fields)).map_err(|error| {
+            let detail = error.to_string();
+            field_error("axolotl", FieldFault::Unreadable { detail })
+        })?;
+
+        let mut document = self.document.clone();
+        let gas_limit = default_gas_limit(&axolotl.timing);
+        for (field, value) in [("timestamp", timestamp), ("gasLimit", gas_limit)] {
+            document
+                .entry(field)
+                .or_insert_with(|| format!("{value:#x}").into());
+        }
+        document.insert("axolotl".to_owned(), json!(axolotl));
+        let document = Value::Object(document);
+
+        let Some(accounts) = &self.accounts else {
+            return GenesisDocument::from_value(document);
+        };
+
+        // The accounts are in a file, so the hash resumes from the state of SHA-256 after them.
+        check_numbers(&document)?;
+        let hash =
+            genesis_hash(accounts, &document).ok_or(field_error("alloc", FieldFault::NotFirst))?;
+        GenesisDocument::without_alloc(document, hash)
+    }
+
+    /// Returns the `axolotl` object with the defaults that apply only to new chains. They cannot be
+    /// defaults of the parser, which would change the rules of existing chains that lack the field.
+    fn axolotl_with_new_chain_defaults(&self) -> Map<String, Value> {
         let mut axolotl = self.axolotl.clone();
+
         let timing = axolotl.entry("timing").or_insert_with(|| json!({}));
         if let Value::Object(timing) = timing {
             if !timing.contains_key("minBlockIntervalMs") {
-                let timeout = timing.entry("batchTimeoutMs");
-                timeout.or_insert(DEFAULT_BATCH_TIMEOUT_MS.into());
+                timing
+                    .entry("batchTimeoutMs")
+                    .or_insert(DEFAULT_BATCH_TIMEOUT_MS.into());
             }
-            let veto = timing.entry("exitVetoMs");
-            veto.or_insert(DEFAULT_EXIT_VETO_MS.into());
+            timing
+                .entry("exitVetoMs")
+                .or_insert(DEFAULT_EXIT_VETO_MS.into());
         }
+
         axolotl
             .entry("maxLogBytes")
             .or_insert(DEFAULT_MAX_LOG_BYTES.into());
         axolotl
             .entry("minTermBlocks")
             .or_insert(DEFAULT_MIN_TERM_BLOCKS.into());
-        axolotl.insert("validators".to_owned(), json!(validators));
-        axolotl.insert("authorityKey".to_owned(), json!(authority));
-        let axolotl = AxolotlGenesis::deserialize(Value::Object(axolotl)).map_err(|error| {
-            let detail = error.to_string();
-            let fault = FieldFault::Unreadable { detail };
-            GenesisError::Field {
-                field: "axolotl",
-                fault,
-            }
-        })?;
-        let mut document = self.document.clone();
-        let gas_limit = default_gas_limit(&axolotl.timing);
-        for (field, value) in [("timestamp", timestamp), ("gasLimit", gas_limit)] {
-            let entry = document.entry(field);
-            entry.or_insert_with(|| format!("{value:#x}").into());
-        }
-        document.insert("axolotl".to_owned(), json!(axolotl));
-        let document = Value::Object(document);
-        let Some(accounts) = &self.accounts else {
-            return GenesisDocument::from_value(document);
-        };
-        check_numbers(&document)?;
-        let hash = hash_of(accounts, &document).ok_or(GenesisError::Field {
-            field: "alloc",
-            fault: FieldFault::NotFirst,
-        })?;
-        GenesisDocument::without_alloc(document, hash)
+        axolotl
     }
 
-    /// Returns whether the template has a fixed fee and the chain began without a bound. That is no difference: a script that
-    /// writes its template at each start must still match the chain that it made with an earlier release.
+    /// Returns whether the template fixes the base fee, while the chain's genesis leaves it
+    /// unbounded.
+    ///
+    /// This does not count as a difference. A script that regenerates its template at each start
+    /// must still match the chain that it created with a release that had no such bound.
     pub fn fixes_fee_unlike(&self, chain: &GenesisDocument) -> bool {
-        self.axolotl
+        let has_fixed_fee = self
+            .axolotl
             .get(super::FEE_MULTIPLE_FIELD)
-            .is_some_and(|multiple| multiple == 1)
-            && chain.axolotl().max_base_fee_multiple.is_none()
+            .is_some_and(|multiple| multiple == 1);
+        has_fixed_fee && chain.axolotl().max_base_fee_multiple.is_none()
     }
 
-    /// Returns where the genesis of a chain is not one that this template gives, in the order of the fields. What a
-    /// template leaves out was filled in when the genesis was formed, and does not count.
+    /// Returns the fields in which a chain's genesis contradicts this template, in field order.
+    /// Defaults that were filled in when the genesis was built do not count.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
-        let mut found = Vec::new();
-        let mut template = self.document.clone();
         let mut axolotl = self.axolotl.clone();
         if self.fixes_fee_unlike(chain) {
             axolotl.remove(super::FEE_MULTIPLE_FIELD);
         }
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
+
+        let mut template = self.document.clone();
         template.insert("axolotl".to_owned(), axolotl.into());
+
+        let mut differences = Vec::new();
         for (name, value) in &template {
-            let is_complete = COMPLETE.contains(&name.as_str());
-            compare(
+            let reports_extra_fields = OBJECTS_WITHOUT_DEFAULTS.contains(&name.as_str());
+            collect_differences(
                 name,
                 value,
                 chain.value().get(name),
-                is_complete,
-                &mut found,
+                reports_extra_fields,
+                &mut differences,
             );
         }
+
+        // Accounts in a file are compared by hash: together with the chain's other fields, the same
+        // accounts yield the chain's genesis hash.
         if let Some(accounts) = &self.accounts
-            && hash_of(accounts, chain.value()) != Some(chain.hash())
+            && genesis_hash(accounts, chain.value()) != Some(chain.hash())
         {
-            found.push(Difference {
+            differences.push(Difference {
                 field: "alloc".to_owned(),
                 template: Some(format!("{} bytes of accounts", accounts.length()).into()),
                 chain: Some("other accounts".into()),
             });
         }
-        found
+        differences
     }
 }
 
-/// Rewrites a value that has several spellings in the one that a formed genesis has.
+/// Rewrites a value that has several spellings, such as an amount in decimal or hexadecimal, to the
+/// spelling that a built genesis has. A malformed value stays as it is.
 fn normalise<T: serde::Serialize + serde::de::DeserializeOwned>(value: Option<&mut Value>) {
     if let Some(value) = value
-        && let Ok(read) = T::deserialize(&*value)
+        && let Ok(parsed) = T::deserialize(&*value)
     {
-        *value = json!(read);
+        *value = json!(parsed);
     }
 }
 
-/// Returns the hash of the document with these accounts and these other fields.
-fn hash_of(accounts: &Beginning, fields: &Value) -> Option<Hash> {
-    accounts.hash_with(text_after_accounts(fields)?.as_bytes())
+/// Returns the hash of the genesis that consists of these accounts and these other fields.
+fn genesis_hash(accounts: &Beginning, other_fields: &Value) -> Option<Hash> {
+    accounts.hash_with(text_after_accounts(other_fields)?.as_bytes())
 }
 
-/// Adds the differences between a value of a template and that of a chain. `is_complete`: fields that only the chain has
-/// are differences, too.
-fn compare(
-    field: &str,
+/// Compares the template's value at `path` with the chain's, recursively. With
+/// `reports_extra_fields`, a field that only the chain has is a difference too.
+fn collect_differences(
+    path: &str,
     template: &Value,
     chain: Option<&Value>,
-    is_complete: bool,
-    found: &mut Vec<Difference>,
+    reports_extra_fields: bool,
+    differences: &mut Vec<Difference>,
 ) {
-    // A genesis leaves out what is false or has no value.
-    let is_left_out = chain.is_none() && matches!(template, Value::Null | Value::Bool(false));
-    if chain == Some(template) || is_left_out {
+    // A genesis omits fields that are null or false, so such a value matches an absent field.
+    let is_omitted = chain.is_none() && matches!(template, Value::Null | Value::Bool(false));
+    if chain == Some(template) || is_omitted {
         return;
     }
-    let (Value::Object(ours), Some(Value::Object(theirs))) = (template, chain) else {
-        found.push(Difference {
-            field: field.to_owned(),
+
+    // Only two objects are compared field by field. Any other pair differs as a whole.
+    let (Value::Object(template_fields), Some(Value::Object(chain_fields))) = (template, chain)
+    else {
+        differences.push(Difference {
+            field: path.to_owned(),
             template: Some(template.clone()),
             chain: chain.cloned(),
         });
         return;
     };
-    for (name, value) in ours {
-        let path = format!("{field}.{name}");
-        compare(&path, value, theirs.get(name), is_complete, found);
+
+    for (name, value) in template_fields {
+        collect_differences(
+            &format!("{path}.{name}"),
+            value,
+            chain_fields.get(name),
+            reports_extra_fields,
+            differences,
+        );
     }
-    let added = theirs.iter().filter(|(name, _)| !ours.contains_key(*name));
-    found.extend(added.filter(|_| is_complete).map(|(name, value)| {
-        let field = format!("{field}.{name}");
-        let (template, chain) = (None, Some(value.clone()));
-        Difference {
-            field,
-            template,
-            chain,
+
+    if reports_extra_fields {
+        let extra_fields = chain_fields
+            .iter()
+            .filter(|(name, _)| !template_fields.contains_key(*name));
+        for (name, value) in extra_fields {
+            differences.push(Difference {
+                field: format!("{path}.{name}"),
+                template: None,
+                chain: Some(value.clone()),
+            });
         }
-    }));
+    }
 }
 
 #[cfg(test)]
@@ -379,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_template_leaves_out_is_filled_in() {
+    fn omitted_template_fields_get_defaults_and_explicit_ones_are_kept() {
         let plain = json!({ "config": chain_config(4242), "alloc": {} });
         let formed = form(&template(&plain).unwrap()).unwrap();
         assert_eq!(formed.chain().id.0, 4242);
@@ -407,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn an_explicit_pace_is_kept_and_is_no_difference() {
+    fn explicit_block_intervals_are_kept_and_the_template_matches_its_chain() {
         for (timing, batch_timeout, pause) in [
             (json!({ "minBlockIntervalMs": 0 }), None, 0),
             (json!({ "minBlockIntervalMs": 900 }), None, 900),
@@ -431,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_chain_has_the_exit_veto_unless_its_template_declines() {
+    fn a_new_chain_has_an_exit_veto_unless_its_template_sets_it_to_null() {
         for (timing, expected) in [
             (json!({}), Some(json!(3_000))),
             (json!({ "exitVetoMs": 9_000 }), Some(json!(9_000))),
@@ -449,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn a_development_chain_has_the_ten_accounts() {
+    fn the_development_template_prefunds_the_ten_well_known_accounts() {
         let formed = form(&GenesisTemplate::development(&Timing::default())).unwrap();
         assert_eq!(formed.chain().id.0, DEV_CHAIN_ID);
         assert!(formed.axolotl().development);
@@ -467,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_their_field() {
+    fn an_invalid_template_is_refused_with_the_name_of_the_faulty_field() {
         for (wrong, named) in [
             (json!([]), "not JSON"),
             (json!({ "axolotl": 1 }), "`axolotl`: expected an object"),
@@ -496,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_to_a_chain_are_named() {
+    fn fields_in_which_a_template_differs_from_a_genesis_are_listed_with_both_values() {
         let alloc = json!({ "0x01": { "balance": "0x5" } });
         let own = json!({ "config": chain_config(4242), "alloc": alloc });
         let chain = form(&template(&own).unwrap()).unwrap();

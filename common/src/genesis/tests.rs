@@ -14,7 +14,7 @@ fn sample() -> AxolotlGenesis {
 }
 
 #[test]
-fn the_hash_does_not_depend_on_layout() {
+fn the_genesis_hash_does_not_depend_on_json_formatting() {
     let value = dev_genesis(&sample(), 1);
     let pretty = serde_json::to_vec_pretty(&value).unwrap();
     let one = GenesisDocument::parse(&pretty).unwrap();
@@ -24,7 +24,7 @@ fn the_hash_does_not_depend_on_layout() {
 }
 
 #[test]
-fn each_wrong_value_is_named() {
+fn an_invalid_genesis_value_is_refused_with_the_name_of_its_field() {
     let cases: [(&str, Value, &str); 9] = [
         ("/config/chainId", 0.into(), "config.chainId"),
         (
@@ -91,7 +91,7 @@ fn only_a_legacy_genesis_may_name_the_unused_offline_key() {
 }
 
 #[test]
-fn only_a_genesis_that_earlier_releases_refuse_has_heartbeats() {
+fn heartbeats_are_enabled_only_by_an_exit_veto_or_by_rare_empty_blocks() {
     use serde_json::json;
     let heartbeats = |timing: &Value| {
         let mut value = dev_genesis(&sample(), 1);

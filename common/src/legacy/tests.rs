@@ -20,7 +20,7 @@ fn signed() -> SignedRecord {
 }
 
 #[test]
-fn records_and_proofs_decode_in_both_encodings() {
+fn records_and_proofs_decode_from_the_legacy_and_the_current_encoding() {
     let signed = signed();
     let legacy = borsh::to_vec(&(&signed.record, signed.signature, &signed.acknowledgements));
     for bytes in [legacy.unwrap(), borsh::to_vec(&signed).unwrap()] {
@@ -32,7 +32,7 @@ fn records_and_proofs_decode_in_both_encodings() {
 }
 
 #[test]
-fn a_truncated_approval_is_not_completed() {
+fn legacy_padding_does_not_make_a_truncated_approval_decode() {
     let mut signed = signed();
     signed.approvals.push(Approval {
         key: PublicKey([3; 32]),
@@ -43,7 +43,7 @@ fn a_truncated_approval_is_not_completed() {
 }
 
 #[test]
-fn no_promise_is_lost_in_either_encoding() {
+fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
     let start = RegistryStart {
         counter: 1,
         id: StartId([0; 16]),

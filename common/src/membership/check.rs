@@ -12,11 +12,15 @@ use crate::{
     params::ParamsFault,
 };
 
-/// Most by which the number of a record may exceed that of the epoch in force: each number in between was signed and
-/// came to nothing. See [`MAX_COUNTER_STEP`](crate::recovery::MAX_COUNTER_STEP).
+/// Limit on how far a record's number may exceed that of the epoch in force.
+///
+/// A registry skips only the numbers of records that it signed and that never took effect. Without
+/// the limit, a thief of the authority key could use up all numbers, as explained at
+/// [`MAX_COUNTER_STEP`](crate::recovery::MAX_COUNTER_STEP).
 pub const MAX_EPOCH_STEP: u64 = 1_024;
 
-/// Returns whether a recovery record can still have a number above `epoch` while `in_force` is in force.
+/// Returns whether a recovery record could still get a number above `epoch`, given that it must be
+/// within [`MAX_EPOCH_STEP`] of the epoch `in_force`.
 pub fn leaves_room(epoch: Epoch, in_force: Epoch) -> bool {
     epoch.0.saturating_sub(in_force.0) < MAX_EPOCH_STEP
 }
@@ -24,7 +28,7 @@ pub fn leaves_room(epoch: Epoch, in_force: Epoch) -> bool {
 /// Why the members of a record do not form a validator set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersFault {
-    /// There are none, or too many.
+    /// The record has no members, or too many.
     #[error("{0} members, 1 to {MAX_MEMBERS} allowed")]
     Count(usize),
     /// A member shares its id, key or volume with another one.
@@ -32,10 +36,10 @@ pub enum MembersFault {
     Shared(NodeId),
 }
 
-/// Why no block on top of a chain may carry a record as a planned one.
+/// Why the next block of a chain may not carry a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlannedFault {
-    /// The record takes force in another way.
+    /// The record is not a planned one.
     #[error("a {0:?} record; only planned records may be included in a block")]
     Kind(RecordKind),
     /// The record does not succeed the epoch in force.
@@ -54,7 +58,7 @@ pub enum PlannedFault {
         /// The epoch in force.
         in_force: Epoch,
     },
-    /// The number is further above the epoch in force than any registry comes.
+    /// The number is further above the epoch in force than an honest registry ever goes.
     #[error(
         "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
     )]
@@ -73,13 +77,13 @@ pub enum PlannedFault {
     /// The record is about a fork or parameters, and would change the validators as well.
     #[error("a fork or parameter record must not change the validator set")]
     MovesSeats,
-    /// The chain cannot change its forks like this.
+    /// The change to the fork schedule is not allowed.
     #[error(transparent)]
     Fork(#[from] ForkChangeFault),
     /// The owners of the seats do not allow the record.
     #[error(transparent)]
     Owners(#[from] OwnerFault),
-    /// The chain cannot change its parameters like this.
+    /// The change to the parameters is not allowed.
     #[error(transparent)]
     Params(#[from] ParamsFault),
     /// The chain has no authority.
@@ -91,7 +95,7 @@ pub enum PlannedFault {
 }
 
 impl PlannedFault {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Kind(_) => "kind",
@@ -110,31 +114,38 @@ impl PlannedFault {
     }
 }
 
-/// Checks that the members of a record form a validator set: at least one, not too many, and no duplicates.
+/// Checks that the members of a record form a validator set.
 ///
 /// # Errors
-/// When they do not.
+/// When there are no members or too many, or two of them share a label, a key or a volume.
 pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
     if record.members.is_empty() || record.members.len() > MAX_MEMBERS {
         return Err(MembersFault::Count(record.members.len()));
     }
-    let (mut ids, mut keys, mut volumes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+
+    let mut node_ids = BTreeSet::new();
+    let mut keys = BTreeSet::new();
+    let mut volumes = BTreeSet::new();
     for member in &record.members {
-        let fresh = ids.insert(&member.node_id)
-            & keys.insert(member.public_key)
-            & volumes.insert(member.volume_id);
-        if !fresh {
+        let is_unique = node_ids.insert(&member.node_id)
+            && keys.insert(member.public_key)
+            && volumes.insert(member.volume_id);
+        if !is_unique {
             return Err(MembersFault::Shared(member.node_id.clone()));
         }
     }
     Ok(())
 }
 
-/// Checks that the block at `height` may carry a record, when `validators` vote on that block: a planned record that
-/// succeeds their epoch, has not expired, names a valid set of validators, is signed by an authority, and follows the rules of the
-/// seats' owners. Whether a validator votes for such a block is another question (`axolotl_consensus::seats`). What a record changes about forks or
-/// parameters depends on the state, and is checked by [`ForkSchedule::with`](crate::ForkSchedule::with) and
-/// [`ParamsSchedule::with`](crate::ParamsSchedule::with).
+/// Checks that the block at `height`, on which `validators` vote, may carry a record.
+///
+/// The record must be a planned one that succeeds their epoch, has not expired, names a valid
+/// validator set, is signed by an authority, and follows the rules of the seats' owners.
+///
+/// A change of forks or parameters depends on the chain's state, and is checked by
+/// [`ForkSchedule::with`](crate::ForkSchedule::with) and
+/// [`ParamsSchedule::with`](crate::ParamsSchedule::with). Whether a validator votes for a block
+/// with a valid record is decided in `axolotl_consensus::seats`.
 ///
 /// # Errors
 /// The first fault found.
@@ -150,8 +161,9 @@ pub fn check_planned(
     Ok(check_consent(chain, validators, signed)?)
 }
 
-/// As [`check_planned`], without the rules of the owners: a record that waits may lack their approvals, and its other
-/// signatures are too many to verify again at each height.
+/// Checks a pending record like [`check_planned`], but without the rules of the owners. A pending
+/// record may still lack their approvals, and has too many other signatures to verify them again at
+/// each height.
 ///
 /// # Errors
 /// The first fault found.
@@ -166,34 +178,39 @@ pub fn check_proposed(
     if !record.kind.is_planned() || record.handover.is_some() {
         return Err(PlannedFault::Kind(record.kind.clone()));
     }
+
     if record.succeeds != validators.record_hash() {
         return Err(PlannedFault::Predecessor {
             succeeds: record.succeeds,
             in_force: validators.record_hash(),
         });
     }
-    if record.number <= validators.epoch() {
-        return Err(PlannedFault::Number {
-            number: record.number,
-            in_force: validators.epoch(),
-        });
+
+    let number = record.number;
+    let in_force = validators.epoch();
+    if number <= in_force {
+        return Err(PlannedFault::Number { number, in_force });
     }
-    if record.number.0 - validators.epoch().0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(PlannedFault::Jump {
-            number: record.number,
-            in_force: validators.epoch(),
-        });
+    if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
+        return Err(PlannedFault::Jump { number, in_force });
     }
-    if let Some(expiry) = record.expiry_height.filter(|expiry| height >= *expiry) {
-        return Err(PlannedFault::Expired(expiry));
+
+    if let Some(expiry_height) = record.expiry_height
+        && height >= expiry_height
+    {
+        return Err(PlannedFault::Expired(expiry_height));
     }
+
     check_members(record)?;
     if record.kind.changes_rules() && record.members != validators.members() {
         return Err(PlannedFault::MovesSeats);
     }
+
     if authorities.first.is_none() {
         return Err(PlannedFault::FixedMembership);
     }
-    let signer = authorities.signer(chain, validators.ownership(), signed);
-    signer.map(drop).ok_or(PlannedFault::Signature)
+    match authorities.signer(chain, validators.ownership(), signed) {
+        Some(_) => Ok(()),
+        None => Err(PlannedFault::Signature),
+    }
 }

@@ -1,4 +1,5 @@
-//! Follows records without their blocks. That shows who signed and approved them, but not that they became final.
+//! Verifies a sequence of epoch records without their blocks. This proves who signed and approved
+//! each record, but not that the record became final.
 
 use super::{EpochRecord, SignedRecord, ValidatorSet, check_members};
 use crate::{
@@ -14,71 +15,90 @@ use crate::{
 #[error("the record of epoch {0} is not the next one of this chain")]
 pub struct BrokenLineage(pub Epoch);
 
-/// Returns the validators after `records`, which are all since the genesis, in order.
+/// Verifies `records`, which must be all records since the genesis in order, and returns the
+/// validator set of the last one.
 ///
 /// # Errors
-/// At the first record that does not succeed the one before it, or lacks a signature or an approval of the owners.
+/// At the first record that does not succeed the one before it, or lacks the authority's signature
+/// or the owners' approval.
 pub fn follow_records(
     genesis: &GenesisDocument,
     records: &[SignedRecord],
 ) -> Result<ValidatorSet, BrokenLineage> {
-    let (chain, authorities) = (genesis.chain(), genesis.axolotl().authorities());
-    let mut last = ValidatorSet::new(&chain, &genesis.epoch(), genesis.axolotl().quorum);
+    let chain = genesis.chain();
+    let authorities = genesis.axolotl().authorities();
+    let mut current_set = ValidatorSet::new(&chain, &genesis.epoch(), genesis.axolotl().quorum);
     let mut sets = Sets::new();
+
     for signed in records {
         let record = &signed.record;
-        sets = with_set(&sets, last.clone());
-        let follows = record.succeeds == last.record_hash()
+        sets = with_set(&sets, current_set.clone());
+
+        let is_valid_successor = record.succeeds == current_set.record_hash()
             && authorities.signer_among(&chain, &sets, signed).is_some()
             && check_members(record).is_ok()
-            && check_succession(&chain, &last, record).is_ok()
-            && check_consent(&chain, &last, signed).is_ok();
-        if !follows {
+            && check_succession(&chain, &current_set, record).is_ok()
+            && check_consent(&chain, &current_set, signed).is_ok();
+        if !is_valid_successor {
             return Err(BrokenLineage(record.number));
         }
-        last = ValidatorSet::new(&chain, record, last.rule());
+
+        current_set = ValidatorSet::new(&chain, record, current_set.rule());
     }
-    Ok(last)
+    Ok(current_set)
 }
 
-/// Returns whether a record changes who may appoint the registry.
+/// Returns whether a record changes who may appoint the registry: it changes the owners' shares, or
+/// whether they have a charter.
 pub fn changes_owners(old: &ValidatorSet, record: &EpochRecord) -> bool {
-    let body = |owned: &Ownership| (owned.shares(), owned.charter.is_some());
-    old.ownership().map(body) != record.ownership.as_deref().map(body)
+    let appointers = |ownership: &Ownership| (ownership.shares(), ownership.charter.is_some());
+    old.ownership().map(appointers) != record.ownership.as_deref().map(appointers)
 }
 
-/// Returns the owners of each record among `changes` that is later than `from`, for as long as their predecessors approved it.
-/// Records that do not [change the owners](changes_owners) may be left out.
+/// Returns the successive owners after the epoch of `from`, as far as `changes` proves them.
+///
+/// Each record must be approved by the owners before it, and the first one that is not ends the
+/// result. `changes` may omit records that do not [change the owners](changes_owners).
 pub fn follow_owners<'a>(
     chain: &ChainRef,
     authorities: &Authorities,
     from: &'a ValidatorSet,
     changes: &'a [SignedRecord],
 ) -> Vec<&'a Ownership> {
-    let (mut epoch, mut owners) = (from.epoch(), Vec::new());
-    for signed in changes
+    let later_changes = changes
         .iter()
-        .skip_while(|signed| signed.record.number <= from.epoch())
-    {
-        let (record, old) = (&signed.record, owners.last().copied().or(from.ownership()));
+        .skip_while(|signed| signed.record.number <= from.epoch());
+    let mut last_epoch = from.epoch();
+    let mut last_owners = from.ownership();
+    let mut proven_owners = Vec::new();
+
+    for signed in later_changes {
+        let record = &signed.record;
         let decision = Decision::Record {
             hash: record.hash(chain),
         };
-        let is_approved = || match old {
-            Some(old) => old
+        let is_approved = || match last_owners {
+            Some(owners) => owners
                 .check_approvals(chain, &decision, &signed.approvals)
                 .is_ok(),
+            // The first owners of a chain need the approval of its offline keys, if it has any.
             None => authorities.approve(chain, &decision, &signed.approvals) != Some(false),
         };
-        let follows = record.number > epoch
+
+        let is_valid_successor = record.number > last_epoch
             && !signed.is_padded()
-            && authorities.signer(chain, old, signed).is_some()
+            && authorities.signer(chain, last_owners, signed).is_some()
             && is_approved();
-        let Some(new) = record.ownership.as_deref().filter(|_| follows) else {
+        if !is_valid_successor {
+            break;
+        }
+        let Some(new_owners) = record.ownership.as_deref() else {
             break;
         };
-        epoch = record.number;
-        owners.push(new);
+
+        last_epoch = record.number;
+        last_owners = Some(new_owners);
+        proven_owners.push(new_owners);
     }
-    owners
+    proven_owners
 }

@@ -1,24 +1,26 @@
-//! Changes of the validators that need neither time nor the consent of people.
+//! Decides which changes of the validator set need neither the change delay nor the approval of
+//! offline keys.
 
-/// Seats that a planned record moves, as one validator sees it.
+/// Counts the seats that a planned record moves, as one validator sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MovedSeats {
     /// Nodes that gain a seat.
     pub gained: usize,
     /// Nodes that lose their seat.
     pub lost: usize,
-    /// Nodes that lose their seat and approve.
+    /// Nodes that lose their seat and approve the record.
     pub approving: usize,
-    /// Nodes that lose their seat, and approve or are silent.
+    /// Nodes that lose their seat and may be replaced at once: they approve the record, or are
+    /// silent, revoked, or the placeholder of a vacant seat.
     pub free: usize,
 }
 
 impl MovedSeats {
-    /// Returns whether a validator votes for the change at once: it gives the seats of silent or approving nodes to as
-    /// many others, or nodes leave of their own accord, or no seat moves at all.
+    /// Returns whether a validator votes for the change at once. It does if the change only swaps
+    /// replaceable nodes for as many others, only removes nodes that approve, or moves no seat.
     pub const fn is_immediate(self) -> bool {
         let is_swap = self.gained == self.lost && self.free == self.lost;
-        let is_leave = self.gained == 0 && self.approving == self.lost;
-        is_swap || is_leave
+        let is_voluntary_exit = self.gained == 0 && self.approving == self.lost;
+        is_swap || is_voluntary_exit
     }
 }

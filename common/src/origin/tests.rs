@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn the_number_is_read_in_each_of_geths_forms() {
+fn the_genesis_block_number_parses_in_each_notation_that_geth_accepts() {
     for (number, expected) in [
         (json!(null), Some(0)),
         (json!(""), Some(0)),
@@ -23,7 +23,7 @@ fn the_number_is_read_in_each_of_geths_forms() {
 }
 
 #[test]
-fn a_full_copy_needs_the_first_decided_block() {
+fn history_is_complete_only_if_it_includes_the_first_block_after_the_genesis() {
     let origin = Origin::at(Height(100));
     assert!(origin.holds_all(Height(101)));
     assert!(!origin.holds_all(Height(102)));

@@ -1,4 +1,8 @@
-//! The rules that owners opt in to: they appoint the registry, bar nodes, and choose the fault model that validators enforce.
+//! The charter: rules that owners may opt in to. Under a charter, the owners appoint the registry's
+//! authority key, bar nodes, and choose the fault model that validators enforce.
+//!
+//! An appointment lapses when the owners who signed it change. To outlast them it must be
+//! *anchored*: recorded in the charter by a record that the appointed authority signs.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -13,10 +17,11 @@ use crate::{
     membership::{EpochRecord, RecordKind},
 };
 
-/// Most barred keys in a record: 32 KiB, and as many as a registry keeps nodes.
+/// Limit on the barred keys in a record: 32 KiB of keys, and as many nodes as a registry keeps.
 pub const MAX_BARRED: usize = 1_024;
 
-/// The part of an [`Ownership`] that earlier releases lack. A chain that has one keeps it.
+/// The rules that the owners of a chain have opted in to. A chain that has a charter can never drop
+/// it. Earlier releases do not support charters.
 #[derive(
     Clone,
     Debug,
@@ -30,14 +35,16 @@ pub const MAX_BARRED: usize = 1_024;
     ToSchema,
 )]
 pub struct Charter {
-    /// The model by which a recovery of this epoch is judged.
+    /// The fault model that a recovery of this epoch must satisfy.
     pub fault_model: FaultModel,
-    /// Node keys of former owners, and those that a former owner key revoked; oldest first.
+    /// Node keys that may hold no seat, oldest first: those of former owners, and those that a
+    /// former owner key revoked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub barred: Vec<PublicKey>,
-    /// The epoch in which the shares last changed. An appointment names the owner set by it.
+    /// The epoch in which the shares last changed. Appointments identify the set of owners by it.
     pub owners_since: Epoch,
-    /// The appointed authority that signed the last planned record or restart. It outlasts the owners who appointed it.
+    /// The appointed authority that signed the last planned record or restart. It stays valid when
+    /// the owners who appointed it change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchored: Option<Authority>,
 }
@@ -58,20 +65,28 @@ impl Charter {
     }
 }
 
-/// Returns the part of a charter that only the owners change.
+/// Returns the parts of a charter that only the owners may change: the fault model and the barred
+/// keys.
 pub(super) fn terms(ownership: &Ownership) -> Option<(FaultModel, &[PublicKey])> {
     let charter = ownership.charter.as_ref()?;
     Some((charter.fault_model, &charter.barred))
 }
 
-fn owners_since(old: Option<&Ownership>, new: &Ownership, number: Epoch) -> Epoch {
-    let kept = old.filter(|old| old.shares() == new.shares());
-    kept.and_then(|old| old.charter.as_ref())
-        .map_or(number, |charter| charter.owners_since)
+/// Returns what [`Charter::owners_since`] must be in the record of `epoch`: the previous value if
+/// the shares are unchanged, and otherwise `epoch` itself.
+fn expected_owners_since(old: Option<&Ownership>, new: &Ownership, epoch: Epoch) -> Epoch {
+    if let Some(old) = old
+        && old.shares() == new.shares()
+        && let Some(old_charter) = &old.charter
+    {
+        old_charter.owners_since
+    } else {
+        epoch
+    }
 }
 
-/// Fills in the fields of a charter that follow from its record: a planned one or a restart, which succeeds the owners `old` and
-/// is to be signed under `appointment`.
+/// Fills in the derived fields of the charter in a planned record or a restart. `old` is the
+/// ownership of the preceding epoch, and `appointment` is that of the authority that will sign.
 pub fn complete_charter(
     record: &mut EpochRecord,
     old: Option<&Ownership>,
@@ -80,37 +95,60 @@ pub fn complete_charter(
     let Some(new) = record.ownership.as_deref_mut() else {
         return;
     };
-    let since = owners_since(old, new, record.number);
+    let owners_since = expected_owners_since(old, new, record.number);
     if let Some(charter) = &mut new.charter {
-        charter.owners_since = since;
+        charter.owners_since = owners_since;
         charter.anchored = appointment.map(Appointment::authority);
     }
 }
 
-/// Checks a record's charter against its predecessor's. [`Authorities::signer`](crate::Authorities::signer) checks that it anchors
-/// its own signer.
+/// Checks a record's charter against that of its predecessor.
+///
+/// That the anchored authority is the record's signer is checked elsewhere, by
+/// [`Authorities::signer`](crate::Authorities::signer).
 pub(super) fn check_charter(
     old: Option<&Ownership>,
     new: &Ownership,
     record: &EpochRecord,
 ) -> Result<(), OwnerFault> {
-    let before = old.and_then(|old| old.charter.as_ref());
-    let Some(after) = &new.charter else {
-        return before.map_or(Ok(()), |_| Err(OwnerFault::Charter));
+    let old_charter = old.and_then(|old| old.charter.as_ref());
+    let Some(new_charter) = &new.charter else {
+        // A chain that has a charter may never drop it.
+        return match old_charter {
+            Some(_) => Err(OwnerFault::Charter),
+            None => Ok(()),
+        };
     };
-    let fits_kind = match record.kind {
+
+    let is_allowed_for_kind = match record.kind {
         RecordKind::Planned | RecordKind::Restart => true,
-        // A draft binds the next registry, so it names none.
-        RecordKind::Recovery | RecordKind::Forced => before == Some(after),
+        // A newly appointed registry must be able to finish the recovery that its predecessor
+        // drafted. So a recovery record does not anchor its signer, and copies the charter.
+        RecordKind::Recovery | RecordKind::Forced => old_charter == Some(new_charter),
         _ => old.and_then(terms) == terms(new),
     };
-    let is_valid = fits_kind
-        && after.owners_since == owners_since(old, new, record.number)
-        && after.generation() >= before.map_or(0, Charter::generation)
-        && after.barred.len() <= MAX_BARRED
-        && record
-            .members
-            .iter()
-            .all(|member| !after.barred.contains(&member.public_key));
-    is_valid.then_some(()).ok_or(OwnerFault::Charter)
+    if !is_allowed_for_kind {
+        return Err(OwnerFault::Charter);
+    }
+
+    if new_charter.owners_since != expected_owners_since(old, new, record.number) {
+        return Err(OwnerFault::Charter);
+    }
+
+    // The anchored generation never falls, or a replaced authority could regain control.
+    if new_charter.generation() < old_charter.map_or(0, Charter::generation) {
+        return Err(OwnerFault::Charter);
+    }
+
+    if new_charter.barred.len() > MAX_BARRED {
+        return Err(OwnerFault::Charter);
+    }
+    let has_barred_member = record
+        .members
+        .iter()
+        .any(|member| new_charter.barred.contains(&member.public_key));
+    if has_barred_member {
+        return Err(OwnerFault::Charter);
+    }
+    Ok(())
 }

@@ -1,7 +1,9 @@
-//! The borsh form of owners inside records and validator sets.
+//! The borsh encoding of the owners inside epoch records and validator sets.
 //!
-//! Both have an enum near their start. On a chain with owners a tag and the ownership precede that enum, so earlier releases see
-//! an unknown variant and refuse the value. Without owners nothing is added, and bytes and hashes are what they always were.
+//! Both types have an enum near their start. On a chain with owners, a reserved tag and the
+//! ownership precede that enum. Releases without owners read the tag as an unknown variant, and
+//! refuse the value. On a chain without owners nothing is added, so its bytes and hashes are the
+//! same in every release.
 
 use std::io::{self, Read, Write};
 
@@ -9,10 +11,11 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::Ownership;
 
-/// Reserved in [`RecordKind`](crate::membership::RecordKind) and [`QuorumRule`](crate::QuorumRule).
-const OWNED: u8 = 7;
-/// The same for an ownership that its charter follows.
-const CHARTERED: u8 = 8;
+/// The tag before an ownership. No variant of [`RecordKind`](crate::membership::RecordKind) or
+/// [`QuorumRule`](crate::QuorumRule) may use this number.
+const OWNERSHIP_TAG: u8 = 7;
+/// The tag before an ownership that is followed by its charter. It is reserved in the same enums.
+const OWNERSHIP_WITH_CHARTER_TAG: u8 = 8;
 
 /// Writes an enum, preceded by the ownership if there is one.
 pub(crate) fn write_owned(
@@ -22,8 +25,8 @@ pub(crate) fn write_owned(
 ) -> io::Result<()> {
     if let Some(ownership) = ownership {
         match &ownership.charter {
-            None => (OWNED, ownership).serialize(writer)?,
-            Some(charter) => (CHARTERED, ownership, charter).serialize(writer)?,
+            None => (OWNERSHIP_TAG, ownership).serialize(writer)?,
+            Some(charter) => (OWNERSHIP_WITH_CHARTER_TAG, ownership, charter).serialize(writer)?,
         }
     }
     variant.serialize(writer)
@@ -34,20 +37,16 @@ pub(crate) fn read_owned<T: BorshDeserialize>(
     reader: &mut impl Read,
 ) -> io::Result<(Option<Ownership>, T)> {
     match u8::deserialize_reader(reader)? {
-        OWNED => Ok((
-            Some(Ownership::deserialize_reader(reader)?),
-            T::deserialize_reader(reader)?,
-        )),
-        CHARTERED => {
-            let (ownership, charter, variant) = BorshDeserialize::deserialize_reader(reader)?;
-            Ok((
-                Some(Ownership {
-                    charter: Some(charter),
-                    ..ownership
-                }),
-                variant,
-            ))
+        OWNERSHIP_TAG => {
+            let ownership = Ownership::deserialize_reader(reader)?;
+            Ok((Some(ownership), T::deserialize_reader(reader)?))
         }
+        OWNERSHIP_WITH_CHARTER_TAG => {
+            let mut ownership = Ownership::deserialize_reader(reader)?;
+            ownership.charter = Some(BorshDeserialize::deserialize_reader(reader)?);
+            Ok((Some(ownership), T::deserialize_reader(reader)?))
+        }
+        // Any other byte is the enum's own tag, so it is put back in front of the remaining input.
         tag => Ok((None, T::deserialize_reader(&mut [tag].chain(reader))?)),
     }
 }

@@ -8,15 +8,15 @@ use utoipa::ToSchema;
 use super::{OwnedSeat, Owner, OwnerFault, OwnerName, OwnerNameError, Ownership, Tenure};
 use crate::{crypto::PublicKey, ids::ParseIdError, membership::Member};
 
-/// An owner, with the validators that hold its seats at first.
+/// One of the first owners of a chain, with the validators that initially hold its seats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Founder {
-    /// Its name.
+    /// Name of the owner.
     pub name: OwnerName,
-    /// Its owner key.
+    /// The owner's key.
     pub key: PublicKey,
-    /// Keys of its validators.
+    /// Keys of the owner's validators.
     pub validators: Vec<PublicKey>,
 }
 
@@ -24,41 +24,48 @@ impl Founder {
     /// Returns the ownership that gives the seats of `members` to `founders`.
     ///
     /// # Errors
-    /// Unless the founders list each member exactly once, and nobody else.
+    /// Unless the founders list each member exactly once, and list no other key.
     pub fn ownership(founders: &[Self], members: &[Member]) -> Result<Ownership, OwnerFault> {
-        let seat = |member: &Member| {
-            let lists = |founder: &&Self| founder.validators.contains(&member.public_key);
-            let founder = founders.iter().find(lists).ok_or(OwnerFault::Unowned)?;
-            Ok(OwnedSeat {
+        let mut seats = Vec::with_capacity(members.len());
+        for member in members {
+            let founder = founders
+                .iter()
+                .find(|founder| founder.validators.contains(&member.public_key))
+                .ok_or(OwnerFault::Unowned)?;
+            seats.push(OwnedSeat {
                 owner: founder.name.clone(),
                 tenure: Tenure::Held,
-            })
-        };
-        let owner = |founder: &Self| Owner::new(founder.name.clone(), founder.key);
+            });
+        }
+
+        let owners = founders
+            .iter()
+            .map(|founder| Owner::new(founder.name.clone(), founder.key))
+            .collect();
         let ownership = Ownership {
-            owners: founders.iter().map(owner).collect(),
-            seats: members
-                .iter()
-                .map(seat)
-                .collect::<Result<_, OwnerFault>>()?,
+            owners,
+            seats,
             charter: None,
         };
         ownership.check(members)?;
-        let lists_more =
-            |founder: &&Self| founder.validators.len() > ownership.seats_of(&founder.name);
-        match founders.iter().find(lists_more) {
-            None => Ok(ownership),
-            Some(founder) => Err(OwnerFault::NoValidator {
-                owner: founder.name.clone(),
-            }),
+
+        // If a founder lists more keys than it got seats, one of those keys is not a member's, or
+        // is listed twice.
+        for founder in founders {
+            if founder.validators.len() > ownership.seats_of(&founder.name) {
+                return Err(OwnerFault::NoValidator {
+                    owner: founder.name.clone(),
+                });
+            }
         }
+        Ok(ownership)
     }
 }
 
-/// Why a text does not name a [`Founder`].
+/// Why a text is not a valid [`Founder`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FounderSyntax {
-    /// A part is missing.
+    /// The name, the owner's key or the validator keys are missing.
     #[error("expected NAME,OWNER_KEY,VALIDATOR_KEY, with one validator key for each seat")]
     Parts,
     /// The name is invalid.
@@ -81,6 +88,7 @@ impl FromStr for Founder {
         if validators.is_empty() {
             return Err(FounderSyntax::Parts);
         }
+
         let validators = validators.iter().map(|key| key.parse());
         Ok(Self {
             name: name.parse()?,

@@ -1,5 +1,7 @@
-//! What an owner signs about its nodes. Neither names an epoch: an endorsement must be at hand when a validator fails, and a
-//! revocation is permanent, so replaying it changes nothing.
+//! Endorsements and revocations: the two statements that an owner signs about its nodes.
+//!
+//! Neither is bound to an epoch. An endorsement must already be available when a validator fails,
+//! whichever epoch that is in. A revocation is permanent, so replaying it changes nothing.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -18,7 +20,7 @@ pub struct Endorsement {
     pub owner: PublicKey,
     /// Key of the node.
     pub node: PublicKey,
-    /// Data directory of the node.
+    /// ID of the node's data directory.
     pub volume: VolumeId,
     /// The owner's signature over chain, node and volume.
     pub signature: Signature,
@@ -32,12 +34,13 @@ impl Endorsement {
 
     /// Endorses a node.
     pub fn new(chain: &ChainRef, node: &Member, owner: &KeyPair) -> Self {
-        let (node, volume) = (node.public_key, node.volume_id);
+        let node_key = node.public_key;
+        let volume = node.volume_id;
         Self {
             owner: owner.public(),
-            node,
+            node: node_key,
             volume,
-            signature: owner.sign(&Self::signed_bytes(chain, &node, &volume)),
+            signature: owner.sign(&Self::signed_bytes(chain, &node_key, &volume)),
         }
     }
 

@@ -1,20 +1,22 @@
-//! Which record may succeed an epoch with owners, and whose approval it needs.
+//! Decides whether a record may succeed an epoch with owners, and whose approval it needs.
 //!
 //! | Record | May change the shares | Needs a supermajority |
 //! |---|---|---|
-//! | planned | yes | if it changes the shares, the fault model or the bars, or vacates a seat |
+//! | planned | yes | if it changes the shares, the fault model or the barred keys, or vacates a seat |
 //! | planned, the first with owners | | of the new owners, besides the rules of a chain without owners |
 //! | fork, parameters | no | unless it only withdraws a proposal |
 //! | recovery | no | never |
 //! | forced | no | for the data loss ([`Authorities::consent_to`](crate::Authorities::consent_to)) |
 //! | restart | yes | always |
 //!
-//! In all of them a node gains a seat only with its owner's endorsement, and revocations are only added.
+//! In every kind of record, a node gains a seat only with the endorsement of the seat's owner, and
+//! revocations can only be added.
 
 use serde::Serialize;
 
 use super::{
-    Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, OwnerName, Ownership, Revocation, Tenure,
+    Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
+    Tenure,
     charter::{check_charter, terms},
     placeholder,
 };
@@ -30,10 +32,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "fault", rename_all = "snake_case")]
 pub enum OwnerFault {
-    /// See [`MAX_OWNERS`].
+    /// There are more than [`MAX_OWNERS`] owners.
     #[error("more than {MAX_OWNERS} owners")]
     TooManyOwners,
-    /// A name is not an [`OwnerName`].
+    /// The name of an owner is not a valid [`OwnerName`].
     #[error("the name of an owner is malformed")]
     Name,
     /// A name or a key is used twice.
@@ -62,13 +64,13 @@ pub enum OwnerFault {
         /// Owner of the seat.
         owner: OwnerName,
     },
-    /// A vacant seat names a key that somebody may hold.
+    /// The member in a vacant seat is not its placeholder, so somebody may hold the private key.
     #[error("{node} is not the placeholder of a vacant seat")]
     Placeholder {
         /// The member.
         node: NodeId,
     },
-    /// The occupied seats could never finalise a block.
+    /// So many seats are vacant that the others could never finalise a block.
     #[error("only {occupied} seats would be occupied, and the quorum is {quorum}")]
     Vacancies {
         /// Seats that are not vacant.
@@ -76,7 +78,7 @@ pub enum OwnerFault {
         /// The quorum.
         quorum: usize,
     },
-    /// See [`MAX_REVOKED`].
+    /// An owner key has revoked more than [`MAX_REVOKED`] nodes.
     #[error("{owner} may revoke at most {MAX_REVOKED} nodes with one key; replace its owner key")]
     TooManyRevoked {
         /// The owner.
@@ -93,7 +95,8 @@ pub enum OwnerFault {
         "the charter is missing, seats a barred node, or changes what this kind of record may not"
     )]
     Charter,
-    /// A majority quorum tolerates no liar, whatever the recovery demands.
+    /// The fault model is Byzantine, but the quorum is a simple majority. Such a quorum tolerates
+    /// no Byzantine validator, however strict the rules of recovery are.
     #[error(
         "the byzantine fault model needs the byzantine quorum rule, and this chain's is majority; use the crash model"
     )]
@@ -103,12 +106,13 @@ pub enum OwnerFault {
     NotApproved {
         /// Seats whose owners approve.
         have: usize,
-        /// Seats whose owners must.
+        /// Seats whose owners must approve.
         needed: usize,
     },
 }
 
-/// Checks the owners in a record against the epoch that it succeeds. Approvals are for [`check_consent`].
+/// Checks the owners in a record against the epoch that it succeeds. The owners' approvals are
+/// checked separately, by [`check_consent`].
 ///
 /// # Errors
 /// The first fault found.
@@ -118,52 +122,75 @@ pub fn check_succession(
     record: &EpochRecord,
 ) -> Result<(), OwnerFault> {
     let Some(new) = record.ownership.as_deref() else {
+        // A chain that has owners may never drop them.
         return match old.ownership() {
             Some(_) if !mutant!(OwnersDropped) => Err(OwnerFault::Unowned),
             _ => Ok(()),
         };
     };
     new.check(&record.members)?;
-    let may_change = match record.kind {
+
+    let may_change_shares = match record.kind {
         RecordKind::Planned => true,
+        // A restart may change the owners, but only a planned record may introduce them.
         RecordKind::Restart => old.ownership().is_some(),
         _ => mutant!(RecoveryMovesSeats),
     };
-    if !may_change && old.ownership().map(Ownership::shares) != Some(new.shares()) {
+    if !may_change_shares && old.ownership().map(Ownership::shares) != Some(new.shares()) {
         return Err(OwnerFault::Shares);
     }
+
     check_revocations(chain, old.ownership(), new)?;
     check_charter(old.ownership(), new, record)?;
     new.check_quorum(old.rule())?;
+    check_seats(chain, old, new, record)
+}
+
+/// Checks that each seat holds either a placeholder or a node that is entitled to it, and that the
+/// occupied seats can form a quorum.
+fn check_seats(
+    chain: &ChainRef,
+    old: &ValidatorSet,
+    new: &Ownership,
+    record: &EpochRecord,
+) -> Result<(), OwnerFault> {
     let mut occupied = 0;
     for (position, (member, seat)) in record.members.iter().zip(&new.seats).enumerate() {
         let node = member.node_id.clone();
+
+        // A vacant seat needs no endorsement, so its member must have a key that nobody holds.
         if seat.tenure == Tenure::Vacant {
-            if !was_vacant(old, member, seat) && *member != placeholder(&record.succeeds, position)
-            {
+            let is_placeholder =
+                was_vacant(old, member, seat) || *member == placeholder(&record.succeeds, position);
+            if !is_placeholder {
                 return Err(OwnerFault::Placeholder { node });
             }
             continue;
         }
-        occupied += 1;
+
         if !is_entitled(chain, old, new, member, seat) {
             let owner = seat.owner.clone();
             return Err(OwnerFault::NotEndorsed { node, owner });
         }
+        occupied += 1;
     }
+
     let quorum = old.rule().quorum(record.members.len());
-    match occupied >= quorum {
-        true => Ok(()),
-        false => Err(OwnerFault::Vacancies { occupied, quorum }),
+    if occupied < quorum {
+        return Err(OwnerFault::Vacancies { occupied, quorum });
     }
+    Ok(())
 }
 
-/// Returns whether a placeholder stood in a seat of the same owner. Moved to another owner's, it would unseat that one's validator.
+/// Returns whether the placeholder `member` already stood in a vacant seat of the same owner in the
+/// old epoch. The owner must be the same: otherwise a record could unseat a validator without
+/// approval, by moving another owner's placeholder into its seat.
 fn was_vacant(old: &ValidatorSet, member: &Member, seat: &OwnedSeat) -> bool {
     old.seat(&member.public_key) == Some(seat) && old.members().contains(member)
 }
 
-/// Returns whether a node may hold a seat of the new epoch.
+/// Returns whether a node may hold a seat of the new epoch: it either keeps a seat that it held, or
+/// has a valid endorsement that the seat's owner has not revoked.
 fn is_entitled(
     chain: &ChainRef,
     old: &ValidatorSet,
@@ -171,44 +198,48 @@ fn is_entitled(
     member: &Member,
     seat: &OwnedSeat,
 ) -> bool {
-    let (node, volume) = (member.public_key, member.volume_id);
     let Tenure::Endorsed(signature) = seat.tenure else {
-        let is_same = |held: &OwnedSeat| held.owner == seat.owner && held.tenure != Tenure::Vacant;
-        let is_member = old.member(&node).is_some_and(|old| old.volume_id == volume);
-        return is_member && old.seat(&node).is_none_or(is_same);
+        return held_same_seat(old, member, seat);
     };
-    new.owner(&seat.owner).is_some_and(|owner| {
-        let endorsement = Endorsement {
-            owner: owner.key,
-            node,
-            volume,
-            signature,
-        };
-        let is_signed = endorsement.verify(chain) || mutant!(EndorsementUnchecked);
-        is_signed && (!owner.has_revoked(&node) || mutant!(RevocationIgnored))
-    })
+    let Some(owner) = new.owner(&seat.owner) else {
+        return false;
+    };
+
+    let endorsement = Endorsement {
+        owner: owner.key,
+        node: member.public_key,
+        volume: member.volume_id,
+        signature,
+    };
+    let is_signed = endorsement.verify(chain) || mutant!(EndorsementUnchecked);
+    is_signed && (!owner.has_revoked(&member.public_key) || mutant!(RevocationIgnored))
 }
 
+/// Returns whether a node was a member of the old epoch, on the same volume and for the same owner.
+fn held_same_seat(old: &ValidatorSet, member: &Member, seat: &OwnedSeat) -> bool {
+    let was_member = old
+        .member(&member.public_key)
+        .is_some_and(|old_member| old_member.volume_id == member.volume_id);
+    if !was_member {
+        return false;
+    }
+
+    match old.seat(&member.public_key) {
+        Some(old_seat) => old_seat.owner == seat.owner && old_seat.tenure != Tenure::Vacant,
+        // The old epoch had no owners, so its members may be assigned to any of the first owners.
+        None => true,
+    }
+}
+
+/// Checks that each owner's list of revocations validly extends its list in the old epoch.
 fn check_revocations(
     chain: &ChainRef,
     old: Option<&Ownership>,
     new: &Ownership,
 ) -> Result<(), OwnerFault> {
     for owner in &new.owners {
-        let before = old.and_then(|old| old.owner_with(&owner.key));
-        // A new key has endorsed nothing yet, and invented owners must not bring thousands of signatures to verify.
-        let is_premature = before.is_none() && !owner.revoked.is_empty();
-        let before = before.map_or(&[][..], |before| &before.revoked);
-        // A repeated revocation would let anybody fill the owner's list.
-        let is_new = |(place, added): (usize, &Revocation)| {
-            let mut earlier = owner.revoked[..place].iter();
-            added.owner == owner.key
-                && earlier.all(|earlier| earlier.node != added.node)
-                && added.verify(chain)
-        };
-        let is_kept = owner.revoked.starts_with(before) || mutant!(RevocationDropped);
-        let mut added = owner.revoked.iter().enumerate().skip(before.len());
-        if is_premature || !is_kept || !added.all(is_new) {
+        let old_owner = old.and_then(|old| old.owner_with(&owner.key));
+        if !has_valid_revocations(chain, old_owner, owner) {
             let owner = owner.name.clone();
             return Err(OwnerFault::Revocations { owner });
         }
@@ -216,27 +247,62 @@ fn check_revocations(
     Ok(())
 }
 
-/// Returns the owners who must approve a record; `None` if it needs no approval of owners.
-pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'a Ownership> {
-    let new = record.ownership.as_deref()?;
-    // The first owners prove that they hold their keys: a mistyped one could never be replaced.
-    let Some(owners) = old.ownership() else {
-        return Some(new);
+/// Returns whether `owner` keeps its earlier revocations and adds only valid ones. `old_owner` is
+/// the owner with the same key in the old epoch, if there is one.
+fn has_valid_revocations(chain: &ChainRef, old_owner: Option<&Owner>, owner: &Owner) -> bool {
+    // A new owner key has endorsed nothing, so it starts without revocations. Otherwise a record
+    // with invented owners could make every validator verify thousands of signatures.
+    let Some(old_owner) = old_owner else {
+        return owner.revoked.is_empty();
     };
-    let vacates = |(member, seat): (&Member, &OwnedSeat)| {
+
+    let keeps_old_revocations =
+        owner.revoked.starts_with(&old_owner.revoked) || mutant!(RevocationDropped);
+    if !keeps_old_revocations {
+        return false;
+    }
+
+    let is_valid_addition = |(index, added): (usize, &Revocation)| {
+        // Duplicates are refused, or anybody could fill the list by replaying one revocation.
+        let is_duplicate = owner.revoked[..index]
+            .iter()
+            .any(|earlier| earlier.node == added.node);
+        added.owner == owner.key && !is_duplicate && added.verify(chain)
+    };
+    owner
+        .revoked
+        .iter()
+        .enumerate()
+        .skip(old_owner.revoked.len())
+        .all(is_valid_addition)
+}
+
+/// Returns the owners of whom a supermajority must approve a record; `None` if the record needs no
+/// approval of owners.
+pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'a Ownership> {
+    let new_owners = record.ownership.as_deref()?;
+    let Some(old_owners) = old.ownership() else {
+        // The first owners of a chain approve their own introduction, which proves that they hold
+        // their keys. With mistyped keys, no later change of the owners could be approved.
+        return Some(new_owners);
+    };
+
+    let is_newly_vacant = |(member, seat): (&Member, &OwnedSeat)| {
         seat.tenure == Tenure::Vacant && !was_vacant(old, member, seat)
     };
-    let is_needed = match record.kind {
+    let needs_approval = match record.kind {
         RecordKind::Recovery | RecordKind::Forced => false,
-        // A withdrawal changes nothing, and owners who reject a proposal will not meet to approve its end.
+        // Unlike other parameter records, a withdrawal needs no approval by itself: it changes
+        // nothing, and owners who reject a proposal would not gather to approve its withdrawal.
         RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw) => {
-            owners.shares() != new.shares()
-                || terms(owners) != terms(new)
-                || record.members.iter().zip(&new.seats).any(vacates)
+            let mut seats = record.members.iter().zip(&new_owners.seats);
+            old_owners.shares() != new_owners.shares()
+                || terms(old_owners) != terms(new_owners)
+                || seats.any(is_newly_vacant)
         }
         _ => true,
     };
-    is_needed.then_some(owners)
+    needs_approval.then_some(old_owners)
 }
 
 /// Checks that a record has the approvals of its [`deciders`].

@@ -146,7 +146,7 @@ fn a_seat_passes_only_to_the_node_and_volume_that_its_owner_endorsed() {
 }
 
 #[test]
-fn shares_forks_and_vacancies_take_more_than_two_thirds_of_the_seats() {
+fn governance_changes_need_approval_by_the_owners_of_over_two_thirds_of_the_seats() {
     let old = genesis();
     let changes: [fn(&mut EpochRecord); 6] = [
         |record| record.kind = RecordKind::Params(crate::ParamsChange::Cancel),
@@ -181,7 +181,7 @@ fn shares_forks_and_vacancies_take_more_than_two_thirds_of_the_seats() {
 }
 
 #[test]
-fn a_withdrawal_needs_no_approval_and_changes_no_share() {
+fn withdrawing_a_proposal_needs_no_approval_but_may_not_change_the_owners() {
     let old = genesis();
     let mut record = next(&old);
     record.kind = RecordKind::Params(crate::ParamsChange::Withdraw);
@@ -191,7 +191,7 @@ fn a_withdrawal_needs_no_approval_and_changes_no_share() {
 }
 
 #[test]
-fn a_vacant_seat_has_no_key_and_leaves_a_quorum() {
+fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum() {
     let old = genesis();
     let mut record = next(&old);
     record.kind = RecordKind::Recovery;
@@ -232,7 +232,7 @@ fn a_vacant_seat_has_no_key_and_leaves_a_quorum() {
 }
 
 #[test]
-fn a_revocation_is_signed_once_and_never_dropped() {
+fn a_forged_duplicate_or_dropped_revocation_is_refused() {
     let old = genesis();
     let refused = Err(OwnerFault::Revocations { owner: name(2) });
     let revoke = |signer| Revocation::new(&CHAIN, key(5).public(), &owner_key(signer));
@@ -284,7 +284,7 @@ fn a_running_chain_gets_owners_by_a_planned_record_and_never_loses_them() {
 }
 
 #[test]
-fn owners_accept_a_loss_of_data_for_one_epoch() {
+fn consent_to_data_loss_needs_a_supermajority_of_owners_for_the_lost_epoch() {
     let lost = set(&genesis());
     let mut signed = approved(&next(&genesis()), &[]);
     signed.record.kind = RecordKind::Forced;
@@ -361,7 +361,7 @@ fn a_restart_needs_endorsements_and_the_owners_approval() {
 }
 
 #[test]
-fn a_record_that_succeeds_an_epoch_before_the_owners_stops_nobody() {
+fn a_forced_record_based_on_an_epoch_before_ownership_is_refused_without_a_conflict() {
     let old = unowned();
     let mut first = next(&old);
     first.ownership = genesis().ownership;
@@ -391,7 +391,7 @@ fn a_record_that_succeeds_an_epoch_before_the_owners_stops_nobody() {
 }
 
 #[test]
-fn founders_list_each_validator_once() {
+fn founders_must_have_distinct_keys_and_list_each_validator_exactly_once() {
     let members = unowned().members;
     let with = |change: fn(&mut Vec<Founder>)| {
         let mut founders = founders();
@@ -413,7 +413,7 @@ fn founders_list_each_validator_once() {
 }
 
 #[test]
-fn only_owners_change_the_encoding_and_no_kind_or_rule_has_their_tag() {
+fn ownership_is_encoded_behind_a_reserved_tag_and_adds_no_bytes_when_absent() {
     let plain = unowned();
     let fields = (
         plain.number,

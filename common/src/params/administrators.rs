@@ -8,10 +8,10 @@ use utoipa::ToSchema;
 
 use super::{AccountAddress, ParamsFault};
 
-/// Most accounts that one record names: more than approvers will compare digit by digit.
+/// Limit on the accounts in one record. It exceeds what approvers will compare digit by digit.
 pub const MAX_ADMINISTRATORS: usize = 64;
 
-/// Accounts that become administrators, or lose their role. Any others keep theirs.
+/// Accounts that gain or lose the administrator role. All other accounts keep their roles.
 #[derive(
     Clone,
     Debug,
@@ -26,20 +26,23 @@ pub const MAX_ADMINISTRATORS: usize = 64;
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct Administrators {
-    /// They become administrators. At least one, so that one always remains.
+    /// Accounts that become administrators. At least one is required, so that the chain is never
+    /// left without an administrator.
     pub grant: Vec<AccountAddress>,
-    /// They lose their role.
+    /// Accounts that lose their role.
     pub revoke: Vec<AccountAddress>,
 }
 
 impl Administrators {
+    /// Checks that an administrator remains, and that the accounts are distinct and not too many.
     pub(super) fn check(&self) -> Result<(), ParamsFault> {
-        let named = [&self.grant[..], &self.revoke].concat();
-        if self.grant.is_empty() || named.contains(&AccountAddress::ZERO) {
+        let accounts = [&self.grant[..], &self.revoke].concat();
+        if self.grant.is_empty() || accounts.contains(&AccountAddress::ZERO) {
             return Err(ParamsFault::NoAdministrator);
         }
-        let is_repeated = |(place, account)| named[..place].contains(account);
-        if named.len() > MAX_ADMINISTRATORS || named.iter().enumerate().any(is_repeated) {
+
+        let is_repeated = |(index, account)| accounts[..index].contains(account);
+        if accounts.len() > MAX_ADMINISTRATORS || accounts.iter().enumerate().any(is_repeated) {
             return Err(ParamsFault::AdministratorList);
         }
         Ok(())

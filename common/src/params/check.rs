@@ -1,6 +1,8 @@
-//! Which values a record may set. The registry and every validator run the same check.
+//! Checks the values that a parameter record sets. The registry and every validator run the same
+//! check.
 //!
-//! It decides whether a block is valid: a release that moves one of these bounds needs a higher [`super::PARAMS_VERSION`].
+//! The check decides whether a block is valid, so a release that moves one of its bounds needs a
+//! higher [`super::PARAMS_VERSION`].
 
 use std::ops::RangeInclusive;
 
@@ -16,20 +18,21 @@ use crate::{
     },
 };
 
-/// Gas limits that a record may set: a block holds at least a transfer, and geth reads no more.
-const GAS_LIMITS: RangeInclusive<u64> = MIN_TRANSACTION_GAS..=i64::MAX as u64;
-const ETHER: u128 = 1_000_000_000_000_000_000;
-/// A transfer that costs this much gets a warning: about 5,000 times the default.
-const COSTLY_TRANSFER: u128 = ETHER / 10;
-/// A gas limit below this gets a warning: hardly any contract can be deployed.
-const LITTLE_GAS: u64 = 500_000;
+/// Gas limits that a record may set. A block must hold at least a transfer, and geth accepts no
+/// limit above `i64::MAX`.
+const GAS_LIMIT_RANGE: RangeInclusive<u64> = MIN_TRANSACTION_GAS..=i64::MAX as u64;
+const WEI_PER_ETHER: u128 = 1_000_000_000_000_000_000;
+/// A transfer that costs this much causes a warning. It is about 5,000 times the default cost.
+const COSTLY_TRANSFER_WEI: u128 = WEI_PER_ETHER / 10;
+/// A gas limit below this causes a warning, because hardly any contract can be deployed.
+const MIN_USEFUL_GAS_LIMIT: u64 = 500_000;
 
-/// Why a block cannot change the parameters of its chain like this.
+/// Why a block may not carry a change of the parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum ParamsFault {
     /// A value is outside of its bounds.
-    #[error("{param}={value} is not within {min} to {max}: {}", bounded_by(*.param))]
+    #[error("{param}={value} is not within {min} to {max}: {}", reason_for_bounds(*.param))]
     Range {
         /// The parameter.
         param: Param,
@@ -59,18 +62,18 @@ pub enum ParamsFault {
         /// Largest gas limit with the other limits as they are.
         gas_limit_max: u64,
     },
-    /// Empty blocks would come more often than other blocks may.
+    /// The pause between blocks under load would be longer than the interval between empty blocks.
     #[error(
         "the pause between blocks under load ({pause_ms} ms) is above empty-block-interval ({empty_ms} ms); lower \
          min-block-interval or raise empty-block-interval"
     )]
     Intervals {
-        /// The minimum interval, or else the batch timeout of the genesis.
+        /// The pause: the minimum block interval, or if that is 0 the batch timeout of the genesis.
         pause_ms: u64,
-        /// The interval of empty blocks.
+        /// The interval between empty blocks.
         empty_ms: u64,
     },
-    /// The authority alone cannot name another administrator.
+    /// Permissions are already on, and the authority alone cannot name another administrator.
     #[error(
         "permissions are on already; an administrator changes roles in the contract, and only owners or offline keys can replace one"
     )]
@@ -83,22 +86,22 @@ pub enum ParamsFault {
     /// An account is named twice, or too many are.
     #[error("permissions take at most {MAX_ADMINISTRATORS} accounts, each once")]
     AdministratorList,
-    /// Roles have no schedule.
+    /// A replacement of administrators names a height, although it always applies at once.
     #[error("administrators are replaced as soon as the record is approved; leave out the height")]
     AdministratorsLater,
-    /// The form of signatures has no schedule.
+    /// The switch to short signatures names a height, although it always applies at once.
     #[error("short signatures apply at once; leave out the height")]
     ShortSignaturesLater,
-    /// Nobody could change the roles.
+    /// The record grants the administrator role to nobody, or names the zero address.
     #[error("permissions need an administrator other than the zero address")]
     NoAdministrator,
     /// The record would change nothing.
     #[error("the chain has these values already")]
     Unchanged,
-    /// Other values are still to come.
+    /// Another change is still pending, for this height.
     #[error("other parameters are scheduled for height {0}; wait for it, or cancel them first")]
     Scheduled(Height),
-    /// The height is not above that of the block that carries the record.
+    /// The requested height is not above that of the block that carries the record.
     #[error("height {0} has passed")]
     Passed(Height),
     /// A record that needs no approval would undo one that did.
@@ -106,12 +109,13 @@ pub enum ParamsFault {
         "the scheduled values change the fee recipient, the block reward or permissions; cancelling them needs an approval"
     )]
     Approved,
-    /// No values are still to come.
+    /// There is no pending change to cancel.
     #[error("no parameter change is pending")]
     NothingScheduled,
 }
 
-fn bounded_by(param: Param) -> &'static str {
+/// Returns the explanation of a parameter's bounds, for the message of [`ParamsFault::Range`].
+fn reason_for_bounds(param: Param) -> &'static str {
     match param {
         Param::GasLimit => "a block must hold a transfer, and clients read at most 2^63 - 1",
         Param::MaxBlockBytes => {
@@ -152,29 +156,30 @@ pub enum ParamsWarning {
         slowest_ms: u64,
         /// Time that a round has for execution.
         round_ms: u64,
-        /// The gas that a round has time for.
+        /// Largest gas limit that a round has time to execute.
         gas_limit_max: u64,
     },
-    /// The reward goes to addresses that are derived from validators' keys.
+    /// Without a fee recipient, the reward goes to addresses that are derived from validators'
+    /// keys, and from which nobody can spend.
     #[error(
         "without a fee-recipient, the block reward goes to accounts that nobody has the key of"
     )]
     RewardUnspendable,
-    /// Few accounts could pay for a transaction.
+    /// The base fee floor is so high that few accounts could pay for a transaction.
     #[error("base-fee-floor={floor}wei: a plain transfer costs at least {} ether ({MIN_TRANSACTION_GAS} gas x the floor), and accounts \
-         with less cannot send anything", ether(transfer_cost(*.floor)))]
+         with less cannot send anything", format_ether(transfer_cost_wei(*.floor)))]
     Unaffordable {
         /// The floor, wei.
         floor: u64,
     },
-    /// Blocks are too small for ordinary contracts.
+    /// The gas limit is too low for ordinary contracts.
     #[error("gas-limit={gas_limit}: after the {MIN_TRANSACTION_GAS} gas that every transaction costs, {} are left; a token transfer or a \
          change of roles needs about 30000, and deploying 2 KiB of code about 500000", .gas_limit.saturating_sub(MIN_TRANSACTION_GAS))]
     LittleGas {
         /// The gas limit.
         gas_limit: u64,
     },
-    /// The limit of a transaction is out of reach.
+    /// The largest allowed transaction does not fit into a block.
     #[error(
         "max-transaction-bytes={transaction} is above max-block-bytes={block}, so no block holds the largest transactions"
     )]
@@ -186,22 +191,24 @@ pub enum ParamsWarning {
     },
 }
 
-fn transfer_cost(base_fee: u64) -> u128 {
+fn transfer_cost_wei(base_fee: u64) -> u128 {
     u128::from(base_fee) * u128::from(MIN_TRANSACTION_GAS)
 }
 
 /// Formats wei as ether, rounded down to three decimals.
-fn ether(wei: u128) -> String {
-    let text = format!("{}.{:03}", wei / ETHER, wei % ETHER / (ETHER / 1_000));
+fn format_ether(wei: u128) -> String {
+    let whole_ether = wei / WEI_PER_ETHER;
+    let thousandths = wei % WEI_PER_ETHER / (WEI_PER_ETHER / 1_000);
+    let text = format!("{whole_ether}.{thousandths:03}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// What bounds the parameters of a chain, and only its genesis sets.
+/// The values that only the genesis sets, and that limit what the other parameters may be.
 #[derive(Clone, Debug, Default)]
 pub struct FixedParams {
-    /// Timeouts; the block intervals are those that the chain began with.
+    /// The timing of the genesis. Its block intervals are the initial ones, not the current ones.
     pub timing: Timing,
-    /// Most bytes of logs in a block.
+    /// Limit on the bytes of logs in a block.
     pub max_log_bytes: Option<u64>,
 }
 
@@ -215,94 +222,137 @@ impl From<&GenesisDocument> for FixedParams {
 }
 
 impl FixedParams {
-    /// Checks that a chain with the parameters `before` may take these values.
+    /// Checks that an update may be applied to the parameters `before`.
     pub(super) fn check(
         &self,
         before: &ChainParams,
-        new: &ParamsUpdate,
+        update: &ParamsUpdate,
     ) -> Result<(), ParamsFault> {
-        let intervals = 1..=self.timing.max_empty_block_interval_ms();
-        let bounds = [
-            (Param::GasLimit, new.gas_limit, GAS_LIMITS),
-            (Param::MaxBlockBytes, new.max_block_bytes, BLOCK_BYTES),
-            (
-                Param::MaxTransactionBytes,
-                new.max_transaction_bytes,
-                TRANSACTION_BYTES,
-            ),
-            (Param::MaxCodeBytes, new.max_code_bytes, CODE_BYTES),
-            (
-                Param::EmptyBlockInterval,
-                new.empty_block_interval_ms,
-                intervals,
-            ),
-        ];
-        for (param, value, range) in bounds {
-            if let Some(value) = value.filter(|value| !range.contains(value)) {
-                let (min, max) = range.into_inner();
-                return Err(ParamsFault::Range {
-                    param,
-                    value,
-                    min,
-                    max,
-                });
-            }
-        }
-        if let Some(roles) = new.roles() {
-            if before.permissions && new.administrators.is_none() {
+        self.check_ranges(update)?;
+
+        if let Some(administrators) = update.roles() {
+            // The field `permissions_administrator` can only switch permissions on. Replacing
+            // administrators takes the field `administrators`.
+            if before.permissions && update.administrators.is_none() {
                 return Err(ParamsFault::PermissionsOn);
             }
-            roles.check()?;
+            administrators.check()?;
         }
-        let after = before.updated(new);
-        let pause_ms = after.timing(&self.timing).pause_ms();
-        let empty_ms = after.empty_block_interval_ms;
+
+        // These limits depend on several parameters, so they are checked on the updated values.
+        let after = before.updated(update);
+        self.check_intervals(&after)?;
+        self.check_storable(&after)?;
+
+        // Administrators are not part of `ChainParams`, so replacing them changes no value there.
+        let is_unchanged = after == *before && update.administrators.is_none();
+        if is_unchanged {
+            return Err(ParamsFault::Unchanged);
+        }
+        Ok(())
+    }
+
+    /// Checks each new value against its own bounds.
+    fn check_ranges(&self, update: &ParamsUpdate) -> Result<(), ParamsFault> {
+        check_range(Param::GasLimit, update.gas_limit, GAS_LIMIT_RANGE)?;
+        check_range(Param::MaxBlockBytes, update.max_block_bytes, BLOCK_BYTES)?;
+        check_range(
+            Param::MaxTransactionBytes,
+            update.max_transaction_bytes,
+            TRANSACTION_BYTES,
+        )?;
+        check_range(Param::MaxCodeBytes, update.max_code_bytes, CODE_BYTES)?;
+        check_range(
+            Param::EmptyBlockInterval,
+            update.empty_block_interval_ms,
+            1..=self.timing.max_empty_block_interval_ms(),
+        )
+    }
+
+    /// Checks that a busy chain does not make blocks more rarely than an idle one.
+    fn check_intervals(&self, params: &ChainParams) -> Result<(), ParamsFault> {
+        let pause_ms = params.timing(&self.timing).pause_ms();
+        let empty_ms = params.empty_block_interval_ms;
         if pause_ms > empty_ms {
             return Err(ParamsFault::Intervals { pause_ms, empty_ms });
         }
-        let limits = BlockLimits {
-            gas_limit: after.gas_limit,
-            max_block_bytes: after.max_block_bytes,
-            max_log_bytes: self.max_log_bytes,
-        };
-        if let Err(unstorable) = limits.check() {
-            let needed = unstorable.needed;
-            return Err(ParamsFault::Unstorable {
-                block: needed.block,
-                logs: needed.logs,
-                receipts: needed.receipts,
-                rest: needed.epoch_record + needed.proof + needed.prefix,
-                gas_limit_max: unstorable.gas_limit_max.unwrap_or_default(),
-            });
-        }
-        match after == *before && new.administrators.is_none() {
-            true => Err(ParamsFault::Unchanged),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
-    /// Returns what an operator should know about a chain with these parameters.
+    /// Checks that the largest block which these parameters permit fits into the block log.
+    fn check_storable(&self, params: &ChainParams) -> Result<(), ParamsFault> {
+        let limits = BlockLimits {
+            gas_limit: params.gas_limit,
+            max_block_bytes: params.max_block_bytes,
+            max_log_bytes: self.max_log_bytes,
+        };
+        let Err(unstorable) = limits.check() else {
+            return Ok(());
+        };
+
+        let size = unstorable.needed;
+        Err(ParamsFault::Unstorable {
+            block: size.block,
+            logs: size.logs,
+            receipts: size.receipts,
+            rest: size.epoch_record + size.proof + size.prefix,
+            gas_limit_max: unstorable.gas_limit_max.unwrap_or_default(),
+        })
+    }
+
+    /// Returns warnings about values that are valid, but probably not what the operator intends.
     pub fn warnings(&self, params: &ChainParams) -> Vec<ParamsWarning> {
-        let slow = check_time(params.gas_limit, &self.timing).err();
-        let slow = slow.map(|slow| ParamsWarning::SlowBlocks {
-            gas_limit: slow.gas_limit,
-            slowest_ms: slow.slowest_ms,
-            round_ms: slow.round_ms,
-            gas_limit_max: slow.gas_limit_max,
-        });
-        let is_lost = params.block_reward.0 > 0 && params.fee_recipient.is_none();
-        let lost = is_lost.then_some(ParamsWarning::RewardUnspendable);
-        let (floor, gas_limit) = (params.base_fee_floor, params.gas_limit);
-        let (transaction, block) = (params.max_transaction_bytes, params.max_block_bytes);
-        let warnings = [
-            slow,
-            lost,
-            (transfer_cost(floor) >= COSTLY_TRANSFER)
-                .then_some(ParamsWarning::Unaffordable { floor }),
-            (gas_limit < LITTLE_GAS).then_some(ParamsWarning::LittleGas { gas_limit }),
-            (transaction > block)
-                .then_some(ParamsWarning::TransactionAboveBlock { transaction, block }),
-        ];
-        warnings.into_iter().flatten().collect()
+        let mut warnings = Vec::new();
+
+        if let Err(slow) = check_time(params.gas_limit, &self.timing) {
+            warnings.push(ParamsWarning::SlowBlocks {
+                gas_limit: slow.gas_limit,
+                slowest_ms: slow.slowest_ms,
+                round_ms: slow.round_ms,
+                gas_limit_max: slow.gas_limit_max,
+            });
+        }
+
+        if params.block_reward.0 > 0 && params.fee_recipient.is_none() {
+            warnings.push(ParamsWarning::RewardUnspendable);
+        }
+
+        if transfer_cost_wei(params.base_fee_floor) >= COSTLY_TRANSFER_WEI {
+            warnings.push(ParamsWarning::Unaffordable {
+                floor: params.base_fee_floor,
+            });
+        }
+
+        if params.gas_limit < MIN_USEFUL_GAS_LIMIT {
+            warnings.push(ParamsWarning::LittleGas {
+                gas_limit: params.gas_limit,
+            });
+        }
+
+        if params.max_transaction_bytes > params.max_block_bytes {
+            warnings.push(ParamsWarning::TransactionAboveBlock {
+                transaction: params.max_transaction_bytes,
+                block: params.max_block_bytes,
+            });
+        }
+
+        warnings
+    }
+}
+
+/// Checks that the new value of a parameter, if it has one, is within the allowed range.
+fn check_range(
+    param: Param,
+    new_value: Option<u64>,
+    allowed: RangeInclusive<u64>,
+) -> Result<(), ParamsFault> {
+    match new_value {
+        Some(value) if !allowed.contains(&value) => Err(ParamsFault::Range {
+            param,
+            value,
+            min: *allowed.start(),
+            max: *allowed.end(),
+        }),
+        _ => Ok(()),
     }
 }

@@ -1,4 +1,7 @@
-//! The signed form of a [`ParamsChange`]. A change uses the oldest version that can express it, so that earlier releases follow it.
+//! The borsh encoding of a [`ParamsChange`], which is part of a record's signed bytes.
+//!
+//! A change is encoded in the oldest version that can express it, so that earlier releases can
+//! decode it whenever they support its parameters.
 
 use std::io;
 
@@ -6,37 +9,47 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{Administrators, ParamsChange, ParamsRequest};
 
+/// The wire format. Borsh skips the fields that were added to a request after version 1, so each
+/// later version has a variant that appends them to the request.
 #[derive(BorshSerialize, BorshDeserialize)]
-enum Encoded {
+enum EncodedChange {
     Set(Box<ParamsRequest>),
     Cancel,
     Withdraw,
     Revoke,
-    /// Version 2.
+    /// Version 2: appends `max_base_fee_multiple`.
     SetWithMultiple(Box<ParamsRequest>, u64),
-    /// Version 3.
+    /// Version 3: appends `max_base_fee_multiple` and `administrators`.
     SetWithAdministrators(Box<ParamsRequest>, Option<u64>, Administrators),
-    /// Version 4.
+    /// Version 4: appends the same fields as version 3, and implies `short_signatures`.
     SetWithShortSignatures(Box<ParamsRequest>, Option<u64>, Option<Administrators>),
+}
+
+impl EncodedChange {
+    /// Returns the oldest variant that can express a request.
+    fn of_request(request: Box<ParamsRequest>) -> Self {
+        let multiple = request.values.max_base_fee_multiple;
+        let administrators = request.values.administrators.clone();
+
+        if request.values.short_signatures {
+            Self::SetWithShortSignatures(request, multiple, administrators)
+        } else if let Some(administrators) = administrators {
+            Self::SetWithAdministrators(request, multiple, administrators)
+        } else if let Some(multiple) = multiple {
+            Self::SetWithMultiple(request, multiple)
+        } else {
+            Self::Set(request)
+        }
+    }
 }
 
 impl BorshSerialize for ParamsChange {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         let encoded = match self.clone() {
-            Self::Set(request) => match (
-                request.values.max_base_fee_multiple,
-                request.values.administrators.clone(),
-            ) {
-                (multiple, roles) if request.values.short_signatures => {
-                    Encoded::SetWithShortSignatures(request, multiple, roles)
-                }
-                (None, None) => Encoded::Set(request),
-                (Some(multiple), None) => Encoded::SetWithMultiple(request, multiple),
-                (multiple, Some(roles)) => Encoded::SetWithAdministrators(request, multiple, roles),
-            },
-            Self::Cancel => Encoded::Cancel,
-            Self::Withdraw => Encoded::Withdraw,
-            Self::Revoke => Encoded::Revoke,
+            Self::Set(request) => EncodedChange::of_request(request),
+            Self::Cancel => EncodedChange::Cancel,
+            Self::Withdraw => EncodedChange::Withdraw,
+            Self::Revoke => EncodedChange::Revoke,
         };
         encoded.serialize(writer)
     }
@@ -44,23 +57,23 @@ impl BorshSerialize for ParamsChange {
 
 impl BorshDeserialize for ParamsChange {
     fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
-        Ok(match Encoded::deserialize_reader(reader)? {
-            Encoded::Set(request) => Self::Set(request),
-            Encoded::Cancel => Self::Cancel,
-            Encoded::Withdraw => Self::Withdraw,
-            Encoded::Revoke => Self::Revoke,
-            Encoded::SetWithMultiple(mut request, multiple) => {
+        Ok(match EncodedChange::deserialize_reader(reader)? {
+            EncodedChange::Set(request) => Self::Set(request),
+            EncodedChange::Cancel => Self::Cancel,
+            EncodedChange::Withdraw => Self::Withdraw,
+            EncodedChange::Revoke => Self::Revoke,
+            EncodedChange::SetWithMultiple(mut request, multiple) => {
                 request.values.max_base_fee_multiple = Some(multiple);
                 Self::Set(request)
             }
-            Encoded::SetWithAdministrators(mut request, multiple, roles) => {
+            EncodedChange::SetWithAdministrators(mut request, multiple, administrators) => {
                 request.values.max_base_fee_multiple = multiple;
-                request.values.administrators = Some(roles);
+                request.values.administrators = Some(administrators);
                 Self::Set(request)
             }
-            Encoded::SetWithShortSignatures(mut request, multiple, roles) => {
+            EncodedChange::SetWithShortSignatures(mut request, multiple, administrators) => {
                 request.values.max_base_fee_multiple = multiple;
-                request.values.administrators = roles;
+                request.values.administrators = administrators;
                 request.values.short_signatures = true;
                 Self::Set(request)
             }

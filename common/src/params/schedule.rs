@@ -1,4 +1,4 @@
-//! What a record says about parameters, and the schedule that follows from the records.
+//! The changes that a parameter record can make, and the schedule of values that results from them.
 
 use std::fmt;
 
@@ -9,15 +9,16 @@ use utoipa::ToSchema;
 use super::{ChainParams, FixedParams, ParamsFault, ParamsUpdate};
 use crate::{ids::Height, short_form::SHORT_FORM_VERSION};
 
-/// New values, and the first block that follows them.
+/// New parameter values, and the height from which they apply.
 #[derive(
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 #[serde(deny_unknown_fields)]
 pub struct ParamsRequest {
-    /// The values.
+    /// The parameters to change, with their new values.
     pub values: ParamsUpdate,
-    /// Height of the first block that follows them. By default, the block after the one that carries the record.
+    /// Height of the first block to which the values apply. By default, the block after the one
+    /// that carries the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<Height>,
 }
@@ -28,11 +29,13 @@ pub struct ParamsRequest {
 pub enum ParamsChange {
     /// Schedules new values.
     Set(Box<ParamsRequest>),
-    /// Cancels the values that are scheduled, unless they needed an approval.
+    /// Cancels the scheduled values, unless they needed an approval.
     Cancel,
-    /// Changes nothing. Like every proposal, it supersedes the earlier ones that no block has carried yet.
+    /// Changes nothing. Like every proposal, it supersedes earlier proposals that no block has
+    /// carried yet.
     Withdraw,
-    /// Cancels the values that are scheduled, whichever they are. It needs the approval that they did.
+    /// Cancels the scheduled values, even those that needed an approval. It needs an approval
+    /// itself.
     Revoke,
 }
 
@@ -63,7 +66,8 @@ impl ParamsChange {
                 .is_some_and(|request| request.values.roles().is_some())
     }
 
-    /// See [`ParamsUpdate::needs_approval`].
+    /// Returns whether the change sets or cancels values that need the approval of offline keys:
+    /// see [`ParamsUpdate::needs_approval`].
     pub fn needs_approval(&self) -> bool {
         *self == Self::Revoke
             || self
@@ -85,10 +89,10 @@ impl fmt::Display for ParamsChange {
     }
 }
 
-/// Parameters, and the first block that follows them.
+/// Parameters, and the height from which they apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduledParams {
-    /// Height of that block.
+    /// Height of the first block to which the parameters apply.
     pub height: Height,
     /// The parameters.
     pub params: ChainParams,
@@ -97,17 +101,19 @@ pub struct ScheduledParams {
 /// The parameters of a chain by height, from its last parameter record on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ParamsSchedule {
-    /// The parameters that the chain follows.
+    /// The parameters that apply below the height of `next`, or at every height if it is absent.
     pub in_force: ChainParams,
-    /// The parameters that are still to come, or came last.
+    /// The parameters that were scheduled last. Their height may already have been reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<ScheduledParams>,
 }
 
 impl From<ChainParams> for ParamsSchedule {
     fn from(in_force: ChainParams) -> Self {
-        let next = None;
-        Self { in_force, next }
+        Self {
+            in_force,
+            next: None,
+        }
     }
 }
 
@@ -120,12 +126,12 @@ impl ParamsSchedule {
         }
     }
 
-    /// Returns the parameters once all that is scheduled has come.
+    /// Returns the parameters that apply once the scheduled change, if any, has taken effect.
     pub fn newest(&self) -> ChainParams {
         self.next.map_or(self.in_force, |next| next.params)
     }
 
-    /// Returns the schedule as it stands for the block at a height: values that have come are in force.
+    /// Returns the schedule as of a height: values scheduled at or below it move to `in_force`.
     #[must_use]
     pub fn seen_from(&self, height: Height) -> Self {
         Self {
@@ -134,22 +140,22 @@ impl ParamsSchedule {
         }
     }
 
-    /// Returns the change that cancels what is scheduled.
+    /// Returns the change that cancels the scheduled values: [`ParamsChange::Revoke`] if they alter
+    /// a parameter that needs an approval, and [`ParamsChange::Cancel`] otherwise.
     pub fn cancellation(&self) -> ParamsChange {
-        let guarded = |params: ChainParams| {
-            (
-                params.fee_recipient,
-                params.block_reward,
-                params.permissions,
-            )
-        };
-        match guarded(self.newest()) == guarded(self.in_force) {
-            true => ParamsChange::Cancel,
-            false => ParamsChange::Revoke,
+        let scheduled = self.newest();
+        let needed_approval = scheduled.fee_recipient != self.in_force.fee_recipient
+            || scheduled.block_reward != self.in_force.block_reward
+            || scheduled.permissions != self.in_force.permissions;
+        if needed_approval {
+            ParamsChange::Revoke
+        } else {
+            ParamsChange::Cancel
         }
     }
 
-    /// Returns the schedule above the block at `height`, which carries a change.
+    /// Checks a change that the block at `height` carries, and returns the schedule for the blocks
+    /// above that one.
     ///
     /// # Errors
     /// When no block at this height may carry the change.
@@ -159,35 +165,50 @@ impl ParamsSchedule {
         height: Height,
         fixed: &FixedParams,
     ) -> Result<Self, ParamsFault> {
-        let now = self.seen_from(height);
-        match (change, now.next) {
-            (ParamsChange::Set(_), Some(next)) => return Err(ParamsFault::Scheduled(next.height)),
-            (ParamsChange::Set(request), None) => {
-                if let Some(first) = request.height.filter(|first| *first <= height) {
-                    return Err(ParamsFault::Passed(first));
+        let current = self.seen_from(height);
+
+        match change {
+            ParamsChange::Set(request) => {
+                // Only one change can be scheduled at a time, and only for a future block.
+                if let Some(pending) = current.next {
+                    return Err(ParamsFault::Scheduled(pending.height));
                 }
-                fixed.check(&now.in_force, &request.values)?;
-                if request.height.is_some() && change.replaces_administrators(&now.in_force) {
+                if let Some(first_height) = request.height
+                    && first_height <= height
+                {
+                    return Err(ParamsFault::Passed(first_height));
+                }
+
+                fixed.check(&current.in_force, &request.values)?;
+
+                let names_height = request.height.is_some();
+                if names_height && change.replaces_administrators(&current.in_force) {
                     return Err(ParamsFault::AdministratorsLater);
                 }
-                // A schedule could be cancelled, and a restarted registry could then no longer tell which form to sign.
-                if request.height.is_some() && request.values.short_signatures {
+                // Short signatures must apply at once. A scheduled switch could be cancelled, and a
+                // restarted registry would then not know whether to sign the long or short form.
+                if names_height && request.values.short_signatures {
                     return Err(ParamsFault::ShortSignaturesLater);
                 }
             }
-            (ParamsChange::Cancel | ParamsChange::Revoke, None) => {
-                return Err(ParamsFault::NothingScheduled);
+            ParamsChange::Cancel | ParamsChange::Revoke => {
+                if current.next.is_none() {
+                    return Err(ParamsFault::NothingScheduled);
+                }
+                // `Cancel` needs no approval, so it must not undo a change that needed one.
+                let needs_revoke = current.cancellation() == ParamsChange::Revoke;
+                if needs_revoke && *change == ParamsChange::Cancel {
+                    return Err(ParamsFault::Approved);
+                }
             }
-            (ParamsChange::Cancel, Some(_)) if *change != now.cancellation() => {
-                return Err(ParamsFault::Approved);
-            }
-            (ParamsChange::Cancel | ParamsChange::Revoke, Some(_))
-            | (ParamsChange::Withdraw, _) => {}
+            ParamsChange::Withdraw => {}
         }
-        Ok(now.after(change, height))
+
+        Ok(current.after(change, height))
     }
 
-    /// As [`Self::with`], for a change that a final block has carried and that needs no check any more.
+    /// Applies a change like [`Self::with`], but without checking it. This is for a change that a
+    /// final block has already carried.
     #[must_use]
     pub fn after(&self, change: &ParamsChange, height: Height) -> Self {
         match change {

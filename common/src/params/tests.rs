@@ -46,7 +46,7 @@ fn values_apply_from_their_height_and_can_be_cancelled_until_then() {
 }
 
 #[test]
-fn values_that_would_stop_a_chain_are_refused_with_the_arithmetic() {
+fn invalid_or_unchanged_parameters_are_refused_with_an_explanation() {
     let nobody = AccountAddress::ZERO;
     let table = [
         (
@@ -87,7 +87,7 @@ fn values_that_would_stop_a_chain_are_refused_with_the_arithmetic() {
 }
 
 #[test]
-fn what_needed_an_approval_is_not_cancelled_without_one() {
+fn cancelling_a_change_that_needed_approval_needs_approval_too() {
     let reward = set(json!({ "block_reward": "1" }), Some(9));
     let schedule = carry(&ParamsSchedule::default(), &reward, 1).unwrap();
     assert_eq!(
@@ -102,7 +102,7 @@ fn what_needed_an_approval_is_not_cancelled_without_one() {
 }
 
 #[test]
-fn a_record_names_no_second_administrator() {
+fn setting_the_first_administrator_is_refused_once_permissions_are_on() {
     let on = set(
         json!({ "permissions_administrator": AccountAddress([1; 20]) }),
         None,
@@ -112,7 +112,7 @@ fn a_record_names_no_second_administrator() {
 }
 
 #[test]
-fn a_high_gas_limit_only_warns() {
+fn a_high_gas_limit_and_an_unspendable_reward_are_accepted_with_warnings() {
     let change = set(
         json!({ "gas_limit": 30_000_000, "block_reward": "0x10" }),
         None,
@@ -138,7 +138,7 @@ fn a_high_gas_limit_only_warns() {
 }
 
 #[test]
-fn amounts_are_read_as_geth_reads_them() {
+fn wei_amounts_parse_from_integers_and_from_decimal_or_hex_strings_only() {
     let read = |value: Value| serde_json::from_value::<Wei>(value).ok();
     for good in [json!("255"), json!("0xfF"), json!(255)] {
         assert_eq!(read(good), Some(Wei(255)));
@@ -189,7 +189,7 @@ fn the_encoding_of_a_change_is_pinned() {
 }
 
 #[test]
-fn only_a_change_of_the_fee_multiple_needs_version_2() {
+fn setting_the_fee_multiple_needs_record_version_2_but_setting_the_floor_does_not() {
     let change = set(
         json!({ "base_fee_floor": 5, "max_base_fee_multiple": 1 }),
         None,
@@ -216,7 +216,7 @@ fn only_a_change_of_the_fee_multiple_needs_version_2() {
 }
 
 #[test]
-fn a_fee_multiple_is_read_as_people_type_it() {
+fn a_fee_multiple_parses_from_a_positive_integer_with_optional_x_or_from_none() {
     let read = |text: &str| {
         text.parse::<FeeMultiple>()
             .map(|multiple| multiple.0.map(u64::from))
@@ -232,7 +232,7 @@ fn a_fee_multiple_is_read_as_people_type_it() {
 }
 
 #[test]
-fn a_list_of_administrators_needs_version_3() {
+fn a_list_of_administrators_is_encoded_as_record_version_3() {
     let change = set(
         json!({ "administrators": { "grant": [AccountAddress([1; 20])], "revoke": [AccountAddress([2; 20])] } }),
         None,
@@ -257,7 +257,7 @@ fn a_list_of_administrators_needs_version_3() {
 }
 
 #[test]
-fn a_replacement_leaves_an_administrator_and_has_no_height() {
+fn replacing_administrators_must_grant_the_role_and_cannot_be_scheduled() {
     let on = ParamsSchedule::from(ChainParams {
         permissions: true,
         ..ChainParams::default()
@@ -294,7 +294,7 @@ fn a_replacement_leaves_an_administrator_and_has_no_height() {
 }
 
 #[test]
-fn values_that_price_or_lock_everyone_out_get_their_arithmetic() {
+fn warnings_about_high_fees_and_tiny_blocks_show_the_figures() {
     let params = ChainParams {
         base_fee_floor: 5_000_000_000_000,
         gas_limit: 21_000,
@@ -313,7 +313,7 @@ fn values_that_price_or_lock_everyone_out_get_their_arithmetic() {
 }
 
 #[test]
-fn short_signatures_take_version_4_and_no_height() {
+fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
     let change = set(json!({ "short_signatures": true }), None);
     let bytes = borsh::to_vec(&change).unwrap();
     assert_eq!(bytes, [&[6][..], &[0; 13]].concat());

@@ -1,4 +1,4 @@
-//! Addresses and amounts of the ledger, as a genesis and a record write them.
+//! Account addresses and amounts, in the notation of a genesis and of parameter records.
 
 use std::{fmt, num::NonZeroU64, str::FromStr};
 
@@ -6,7 +6,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::ToSchema;
 
-fn hex_digits(text: &str) -> Option<&str> {
+fn strip_hex_prefix(text: &str) -> Option<&str> {
     text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))
 }
 
@@ -41,7 +41,7 @@ impl<'de> Deserialize<'de> for AccountAddress {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let text = <String as Deserialize>::deserialize(d)?;
         let mut bytes = [0; 20];
-        hex::decode_to_slice(hex_digits(&text).unwrap_or(&text), &mut bytes)
+        hex::decode_to_slice(strip_hex_prefix(&text).unwrap_or(&text), &mut bytes)
             .map_err(|_| de::Error::custom("expected an address: 0x and 40 hexadecimal digits"))?;
         Ok(Self(bytes))
     }
@@ -72,11 +72,11 @@ impl<'de> Deserialize<'de> for Wei {
     }
 }
 
-/// The bound of the base fee as a person types it: `1`, `10x` or `none`.
+/// The highest base fee as a multiple of the floor, as a person types it: `1`, `10x` or `none`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeeMultiple(pub Option<NonZeroU64>);
 
-/// A text that is no [`FeeMultiple`].
+/// The error for a text that is not a valid [`FeeMultiple`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected a whole multiple of the base fee floor, such as 1 for a fixed fee, or `none` for no bound"
@@ -120,12 +120,18 @@ impl de::Visitor<'_> for QuantityVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Quantity, E> {
-        let (digits, radix) = hex_digits(text).map_or((text, 10), |digits| (digits, 16));
-        let number = u128::from_str_radix(digits, radix).ok();
-        let number = number.filter(|_| !digits.starts_with('+'));
-        let unexpected = de::Unexpected::Other("another string");
-        number
-            .map(Quantity)
-            .ok_or_else(|| E::invalid_value(unexpected, &self))
+        let (digits, radix) = match strip_hex_prefix(text) {
+            Some(digits) => (digits, 16),
+            None => (text, 10),
+        };
+
+        match u128::from_str_radix(digits, radix) {
+            // `from_str_radix` accepts a leading plus sign, which a quantity must not have.
+            Ok(number) if !digits.starts_with('+') => Ok(Quantity(number)),
+            _ => {
+                let unexpected = de::Unexpected::Other("another string");
+                Err(E::invalid_value(unexpected, &self))
+            }
+        }
     }
 }

@@ -1,4 +1,7 @@
-//! Starts of the registry, and the attempts of a recovery.
+//! Ballots, the fencing tokens of a recovery.
+//!
+//! A *start* is one run of the registry process. A *ballot* identifies one attempt at a recovery
+//! within a start.
 
 use std::fmt;
 
@@ -20,18 +23,19 @@ impl StartId {
     }
 }
 
-/// Most by which a counter of starts, of attempts or of directives may exceed the last known one: far more than a
-/// registry ever skips. Without this bound, a thief of the authority's key could name the largest number, and the
-/// registry would have none above it.
+/// Limit on how far a counter of starts, attempts or directives may exceed the last known value.
+///
+/// An honest registry skips far fewer numbers. Without the limit, a thief of the authority key
+/// could use the largest number, and the real registry could never exceed it.
 pub const MAX_COUNTER_STEP: u64 = 1 << 20;
 
-/// Returns the highest counter of a start that nodes accept of the authorities before this generation.
+/// Returns the highest start counter that nodes accept from authorities below this generation.
 pub fn counters_before(generation: u64) -> u64 {
     generation.saturating_mul(MAX_COUNTER_STEP)
 }
 
-/// One start of the registry. The registry's store lists all of them; a node that has met a start accepts no registry
-/// whose list lacks it.
+/// One run of the registry process. The registry's store lists all of its starts. A node that has
+/// seen a start rejects any registry whose list lacks it, because that store is out of date.
 #[derive(
     Clone,
     Copy,
@@ -47,9 +51,10 @@ pub fn counters_before(generation: u64) -> u64 {
     ToSchema,
 )]
 pub struct RegistryStart {
-    /// Grows by one with each start of one store; after a take-over it is above all known counters.
+    /// Grows by one with each start from the same store. A takeover raises it above all known
+    /// counters.
     pub counter: u64,
-    /// Distinguishes starts of copies of one store.
+    /// Distinguishes starts that have the same counter because their store was copied.
     pub id: StartId,
 }
 

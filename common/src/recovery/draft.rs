@@ -1,4 +1,7 @@
-//! The record that follows from statements, and its acknowledgements.
+//! Checks of a draft, and of the acknowledgements that allow the registry to sign it.
+//!
+//! A *draft* is a recovery or forced record that is not signed yet. A node *stages* a draft by
+//! storing it durably, together with the block that it adopts, and then acknowledges it.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,8 @@ use crate::{
     owners::{OwnerFault, check_succession},
 };
 
-/// What a recovery or forced record hands over from the epoch that was lost.
+/// The part of a recovery, forced or restart record that names the last block of the old epoch (the
+/// base), with the statements that justify this choice.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
@@ -29,16 +33,19 @@ pub struct Handover {
     pub statements: Vec<SignedStatement>,
     /// Hash of the block at the base height.
     pub base: Hash,
-    /// Whether that block was only locked before, and becomes final by this record.
+    /// Whether the base block was only locked before, and becomes final through this record.
     pub adopted: bool,
 }
 
-/// Returns an upper bound of the bytes that the authority signs in a recovery of `n` validators without owners: the directive with
-/// the record, in which each statement has two certificates and a vote of every validator.
+/// Returns an upper bound on the longest message that the authority signs in a recovery of `n`
+/// validators without owners. That message is the directive which carries the record.
 pub fn recovery_message_bytes(n: usize) -> usize {
+    /// Each statement holds, for every validator, its signature in two certificates and one vote.
     const PER_VALIDATOR_IN_STATEMENT: usize = 2 * 96 + 150;
-    /// The rest of its statement, its seat, and the acknowledgements of an old and a new holder.
+    /// The rest of a validator's statement, its seat, and the acknowledgements of the seat's old
+    /// and new holder.
     const PER_VALIDATOR: usize = 860;
+
     n * (n * PER_VALIDATOR_IN_STATEMENT + PER_VALIDATOR) + 512
 }
 
@@ -47,7 +54,7 @@ pub fn recovery_message_bytes(n: usize) -> usize {
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
 pub struct Acknowledgement {
-    /// The node.
+    /// The key of the node that staged the draft.
     pub member: PublicKey,
     /// The ballot of the directive that the node followed.
     pub ballot: Ballot,
@@ -100,22 +107,22 @@ pub enum DraftError {
 }
 
 impl DraftError {
-    /// Stable name, for programs and logs.
+    /// Returns a stable name, for programs and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoHandover => "no_handover",
             Self::Statement(_) => "statement",
-            Self::Obstacle(why) => why.code(),
+            Self::Obstacle(obstacle) => obstacle.code(),
             Self::Contradiction(_) => "contradiction",
             Self::Owners(_) => "owners",
             Self::Acknowledgements(_) => "acknowledgements",
         }
     }
 
-    /// See [`Void::accuses_authority`](super::Void::accuses_authority).
+    /// Returns whether an honest registry never signs a record with this fault.
     pub(super) fn accuses_authority(&self) -> bool {
         match self {
-            // This node may lack an epoch.
+            // The record may be valid, and refer to an epoch that this node does not know.
             Self::Statement(StatementError::UnknownEpoch(_))
             | Self::Obstacle(Obstacle::UnknownEpoch(_)) => false,
             _ => true,
@@ -123,21 +130,21 @@ impl DraftError {
     }
 }
 
-/// Fault of the acknowledgements of a record.
+/// Why a record's acknowledgements are not sufficient.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcknowledgementFault {
     /// The acknowledgements are of several ballots, or of a ballot below the draft's.
     #[error("the acknowledgements are from different ballots")]
     Ballots,
-    /// An acknowledgement is not its member's.
+    /// An acknowledgement has an invalid signature.
     #[error("invalid acknowledgement from {0}")]
     Signature(PublicKey),
-    /// See [`check_witnesses`].
+    /// Too few validators of the governing epoch staged the draft; see [`check_witnesses`].
     #[error("staged by {have} validators of the adopted block ({needed} required)")]
     Witnesses {
-        /// Those that have staged the draft.
+        /// Validators of that epoch that have staged the draft.
         have: usize,
-        /// Those that must.
+        /// How many of them are required.
         needed: usize,
     },
     /// Too few nodes have staged the draft.
@@ -147,20 +154,23 @@ pub enum AcknowledgementFault {
     TooFew {
         /// Members of the new set that have staged the draft.
         of_new: usize,
-        /// Members of the new set that must.
+        /// How many members of the new set are required.
         enough_new: usize,
         /// Members of the old set that have staged the draft.
         of_old: usize,
-        /// Members of the old set that must.
+        /// How many members of the old set are required.
         enough_old: usize,
     },
 }
 
-/// Checks that a draft of a recovery or forced record follows from its statements: the condition holds (a forced
-/// record is signed because it does not), the base and the preceding record are the right ones, the new set is as
-/// large as the old one, every old member in it has sealed, and every seat stays with its owner.
+/// Checks that the draft of a recovery or forced record follows from its statements:
 ///
-/// Whether the base is on this node's own chain is for the node to check.
+/// - There are enough survivors. A forced record needs only one.
+/// - The base and the preceding record are those that the statements determine.
+/// - The new set is as large as the old one, and every old member in it has sealed.
+/// - Every seat stays with its owner.
+///
+/// The caller must check that the base is on its own chain.
 ///
 /// # Errors
 /// The first fault found.
@@ -170,11 +180,13 @@ pub fn check_draft(
     sets: &Sets,
 ) -> Result<Finding, DraftError> {
     use DraftError::Contradiction;
+
     let handover = draft.handover.as_deref().ok_or(DraftError::NoHandover)?;
-    let forced = draft.kind == RecordKind::Forced;
-    if !(forced || draft.kind == RecordKind::Recovery) || draft.expiry_height.is_some() {
+    let is_recovery = matches!(draft.kind, RecordKind::Recovery | RecordKind::Forced);
+    if !is_recovery || draft.expiry_height.is_some() {
         return Err(DraftError::NoHandover);
     }
+
     for signed in &handover.statements {
         signed.check(chain, sets)?;
         if signed.statement.ballot > handover.ballot {
@@ -183,132 +195,167 @@ pub fn check_draft(
             ));
         }
     }
-    let statements: Vec<_> = handover.statements.iter().map(|s| &s.statement).collect();
-    let finding = if forced {
+
+    // Repeat the registry's assessment of the statements, and compare the draft with the result.
+    let statements: Vec<_> = handover
+        .statements
+        .iter()
+        .map(|signed| &signed.statement)
+        .collect();
+    let assessment = if draft.kind == RecordKind::Forced {
         judge_forced(&statements, sets)?
     } else {
         judge(&statements, sets)?
     };
-    let succeeded = finding.succeeded();
-    let old = sets
-        .get(&succeeded)
-        .ok_or(Obstacle::UnknownEpoch(succeeded))?;
-    if draft.succeeds != old.record_hash() || draft.number <= succeeded {
+
+    let old_epoch = assessment.succeeded();
+    let old_set = sets
+        .get(&old_epoch)
+        .ok_or(Obstacle::UnknownEpoch(old_epoch))?;
+    if draft.succeeds != old_set.record_hash() || draft.number <= old_epoch {
         return Err(Contradiction("it does not succeed the epoch that was lost"));
     }
-    let base = (draft.base_height, handover.base);
-    if base != finding.base() || handover.adopted != finding.adopted.is_some() {
+
+    let draft_base = (draft.base_height, handover.base);
+    if draft_base != assessment.base() || handover.adopted != assessment.adopted.is_some() {
         return Err(Contradiction("its base does not match its statements"));
     }
-    let keys: BTreeSet<&PublicKey> = draft.members.iter().map(|m| &m.public_key).collect();
-    if draft.members.len() != old.len() || keys.len() != draft.members.len() {
+
+    let new_keys: BTreeSet<&PublicKey> = draft
+        .members
+        .iter()
+        .map(|member| &member.public_key)
+        .collect();
+    let has_duplicate_keys = new_keys.len() != draft.members.len();
+    if draft.members.len() != old_set.len() || has_duplicate_keys {
         return Err(Contradiction(
             "the new validator set differs in size from the old one",
         ));
     }
-    let sealed = |key: &PublicKey| {
-        let mut authors = statements.iter().filter(|s| s.sealed >= succeeded);
-        authors.any(|s| s.author == *key)
+
+    // An old member that has not sealed could still vote in the old epoch, besides the new one.
+    let has_sealed = |key: &PublicKey| {
+        statements
+            .iter()
+            .any(|statement| statement.sealed >= old_epoch && statement.author == *key)
     };
-    if draft
-        .members
+    let keeps_unsealed_member = new_keys
         .iter()
-        .any(|member| old.contains(&member.public_key) && !sealed(&member.public_key))
-    {
+        .any(|key| old_set.contains(key) && !has_sealed(key));
+    if keeps_unsealed_member {
         return Err(Contradiction(
             "the new validator set includes an old member that has not sealed",
         ));
     }
-    check_succession(chain, old, draft)?;
-    Ok(finding)
+
+    check_succession(chain, old_set, draft)?;
+    Ok(assessment)
 }
 
-/// Checks that enough nodes staged a record before it was signed: a quorum of the new set, so that after a loss in
-/// the new epoch a node with the base is left, and `n - q + 1` members of the old set, so that a registry that takes
-/// over from a lost one reaches a node with the draft.
+/// Checks that enough nodes staged a record before it was signed:
+///
+/// - A quorum of the new set, so that a node with the base survives a loss in the new epoch too.
+/// - [`fewest_survivors`] of the old set, so that a registry which takes over from a lost one
+///   reaches a node that holds the draft.
 ///
 /// # Errors
-/// Returns what is missing or wrong.
+/// When an acknowledgement is invalid, or there are too few.
 pub fn check_acknowledgements(
     chain: &ChainRef,
     signed: &SignedRecord,
-    old: &ValidatorSet,
+    old_set: &ValidatorSet,
 ) -> Result<(), DraftError> {
     let handover = signed
         .record
         .handover
         .as_deref()
         .ok_or(DraftError::NoHandover)?;
-    let new = ValidatorSet::new(chain, &signed.record, old.rule());
-    let draft = new.record_hash();
-    let mut members = BTreeSet::new();
+    let new_set = ValidatorSet::new(chain, &signed.record, old_set.rule());
+    let draft_hash = new_set.record_hash();
+
+    // All acknowledgements must be of one ballot. It may be higher than the draft's, because a
+    // later attempt can complete the draft of an earlier one.
+    let common_ballot = signed.acknowledgements.first().map(|first| first.ballot);
+    let mut signers = BTreeSet::new();
     for acknowledgement in &signed.acknowledgements {
-        let member = &acknowledgement.member;
-        if Some(acknowledgement.ballot) != signed.acknowledgements.first().map(|a| a.ballot)
-            || acknowledgement.ballot < handover.ballot
-        {
+        let ballot = acknowledgement.ballot;
+        if Some(ballot) != common_ballot || ballot < handover.ballot {
             return Err(AcknowledgementFault::Ballots.into());
         }
-        if !acknowledgement.verify(chain, &draft) {
-            return Err(AcknowledgementFault::Signature(*member).into());
+        if !acknowledgement.verify(chain, &draft_hash) {
+            return Err(AcknowledgementFault::Signature(acknowledgement.member).into());
         }
-        members.insert(member);
+        signers.insert(&acknowledgement.member);
     }
-    let count = |set: &ValidatorSet| members.iter().filter(|key| set.contains(key)).count();
-    let (of_new, of_old) = (count(&new), count(old));
-    // After an operator accepted a loss, one member of the old set is enough.
-    let enough_old = match signed.record.kind {
+
+    let signers_in = |set: &ValidatorSet| signers.iter().filter(|key| set.contains(key)).count();
+    let new_signers = signers_in(&new_set);
+    let old_signers = signers_in(old_set);
+
+    // After an operator has accepted data loss, one member of the old set is enough.
+    let required_old_signers = match signed.record.kind {
         RecordKind::Forced => 1,
-        _ => fewest_survivors(old),
+        _ => fewest_survivors(old_set),
     };
-    if of_new < new.quorum() || of_old < enough_old {
+    if new_signers < new_set.quorum() || old_signers < required_old_signers {
         return Err(AcknowledgementFault::TooFew {
-            of_new,
-            enough_new: new.quorum(),
-            of_old,
-            enough_old,
+            of_new: new_signers,
+            enough_new: new_set.quorum(),
+            of_old: old_signers,
+            enough_old: required_old_signers,
         }
         .into());
     }
     Ok(())
 }
 
-/// Returns the validators of the block that a record adopts, if that block carries a planned record.
+/// Returns the validator set that voted on the block which a record adopts, if that block carries a
+/// planned record. Only then does this set differ from the one that the record succeeds.
 pub fn adopting_set<'a>(
     chain: &ChainRef,
     sets: &'a Sets,
     record: &EpochRecord,
 ) -> Option<&'a ValidatorSet> {
-    let handover = record
-        .handover
-        .as_deref()
-        .filter(|handover| handover.adopted)?;
-    let mut locks = handover
+    let handover = record.handover.as_deref()?;
+    if !handover.adopted {
+        return None;
+    }
+
+    let lock = handover
         .statements
         .iter()
-        .filter_map(|signed| signed.statement.lock.as_ref());
-    let lock = locks.find(|lock| lock.block() == handover.base && lock.carries.is_some())?;
-    sets.get(&lock.proof.epoch)
-        .filter(|set| lock.proof.verify(chain, set).is_ok())
+        .filter_map(|signed| signed.statement.lock.as_ref())
+        .find(|lock| lock.block() == handover.base && lock.carries.is_some())?;
+
+    // The statements may not have been checked yet, so the lock must prove its epoch here.
+    let set = sets.get(&lock.proof.epoch)?;
+    lock.proof.verify(chain, set).is_ok().then_some(set)
 }
 
-/// Returns how many members of `set` have acknowledged a record. Only the first signature of each is checked.
+/// Returns how many members of `set` have acknowledged a record. Only the first acknowledgement of
+/// each member is verified.
 pub fn witnesses(chain: &ChainRef, signed: &SignedRecord, set: &ValidatorSet) -> usize {
-    let draft = signed.record.hash(chain);
-    let given = set.members().iter().filter_map(|member| {
+    let draft_hash = signed.record.hash(chain);
+    let first_acknowledgements = set.members().iter().filter_map(|member| {
         signed
             .acknowledgements
             .iter()
-            .find(|one| one.member == member.public_key)
+            .find(|acknowledgement| acknowledgement.member == member.public_key)
     });
-    given.filter(|one| one.verify(chain, &draft)).count()
+    first_acknowledgements
+        .filter(|acknowledgement| acknowledgement.verify(chain, &draft_hash))
+        .count()
 }
 
-/// Checks that, under `byzantine`, enough validators of an adopted block have acknowledged too. A registry could otherwise make one
-/// record with that block and its planned validators, and another without.
+/// Checks that, under the `byzantine` fault model, enough members of the governing set have
+/// acknowledged a recovery record.
+///
+/// If the adopted block carries a planned record, [`check_acknowledgements`] counts only the
+/// planned and the new validators. Without this further check, a registry could complete two
+/// records: one that adopts the block, and one that does not.
 ///
 /// # Errors
-/// When too few have.
+/// When too few members have acknowledged the record.
 pub fn check_witnesses(
     chain: &ChainRef,
     signed: &SignedRecord,
@@ -317,6 +364,7 @@ pub fn check_witnesses(
     if signed.record.kind != RecordKind::Recovery || governing.fault_model() == FaultModel::Crash {
         return Ok(());
     }
+
     let have = witnesses(chain, signed, governing);
     let needed = fewest_survivors(governing);
     if have < needed {
@@ -325,12 +373,13 @@ pub fn check_witnesses(
     Ok(())
 }
 
-/// Returns whether a node under these validators that has staged a draft stages no other one for the same loss. Under `byzantine`
-/// the registry may have signed the first, and kept it back for other nodes.
+/// Returns whether a staged draft forbids the node to stage another one for the same lost epoch.
+///
+/// That is so under the `byzantine` fault model, because the registry may have signed the first
+/// draft, and shown the record only to other nodes. `validators` is the set in force at this node.
 pub fn is_binding(validators: &ValidatorSet, staged: &EpochRecord) -> bool {
-    let models = [
-        Some(validators.fault_model()),
-        staged.charter().map(|charter| charter.fault_model),
-    ];
-    models.contains(&Some(FaultModel::Byzantine)) && staged.number > validators.epoch()
+    let staged_fault_model = staged.charter().map(|charter| charter.fault_model);
+    let is_byzantine = validators.fault_model() == FaultModel::Byzantine
+        || staged_fault_model == Some(FaultModel::Byzantine);
+    is_byzantine && staged.number > validators.epoch()
 }

@@ -1,9 +1,12 @@
-//! Conclusions from a set of statements.
+//! Determines from the survivors' statements at which block a recovery continues the chain.
 //!
-//! If `s` survivors have durably sealed the epoch that governs the height above the highest block among
-//! their statements, and `s + q > n`, then every block that this epoch ever finalises there was locked by
-//! one of them (Howard, Malkhi, Spiegelman, *Flexible Paxos*, arXiv 1608.06696). The lock of the highest
-//! round is adopted; rounds are compared inside that epoch only.
+//! The *head* is the highest final block in the statements. The *governing* epoch is the one that
+//! votes on the height above the head. It has `n` validators and a quorum of `q`.
+//!
+//! If `s` survivors have durably sealed the governing epoch, and `s + q > n`, then one of them has
+//! locked any block that this epoch can ever finalise at that height (Howard, Malkhi, Spiegelman,
+//! *Flexible Paxos*, arXiv 1608.06696). So the recovery adopts the lock of the highest round. Locks
+//! of other epochs are ignored, because rounds are comparable only within one epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +20,11 @@ use crate::{
 /// Validator sets by their epoch.
 pub type Sets = BTreeMap<Epoch, ValidatorSet>;
 
-/// Epochs whose validators are remembered, including the one in force; the oldest is dropped first. The statements of
-/// a recovery refer to the last two or three.
+/// Number of recent epochs whose validators are remembered, including the one in force. The
+/// statements of a recovery refer only to the last two or three.
 pub const KNOWN_EPOCHS: usize = 64;
 
-/// Returns the sets after that of a new epoch is added: the newest [`KNOWN_EPOCHS`].
+/// Returns a copy of `sets` with `set` added, limited to the newest [`KNOWN_EPOCHS`].
 pub fn with_set(sets: &Sets, set: ValidatorSet) -> Sets {
     let mut sets = sets.clone();
     sets.insert(set.epoch(), set);
@@ -31,48 +34,51 @@ pub fn with_set(sets: &Sets, set: ValidatorSet) -> Sets {
     sets
 }
 
-/// Returns how many members of `set` must seal and acknowledge for a recovery: `n - q + 1`, which share one with every quorum, or
-/// more by the owners' fault model.
+/// Returns how many members of `set` must seal and acknowledge for a recovery. That is `n - q + 1`,
+/// so that they intersect every quorum, or more if the owners' fault model requires it.
 pub fn fewest_survivors(set: &ValidatorSet) -> usize {
     set.fault_model().enforced_survivors(set.rule(), set.len())
 }
 
-/// Returns `s + q - n - 1`: how many of `survivors` may lie without harm. Below 0 nothing may be adopted.
+/// Returns `s + q - n - 1`: how many survivors may lie without making the recovery unsafe. A
+/// negative margin means that there are too few survivors for a safe recovery.
 pub fn condition_margin(survivors: usize, set: &ValidatorSet) -> i64 {
-    let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-    count(survivors) - count(set.blocking())
+    let to_i64 = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    to_i64(survivors) - to_i64(set.blocking())
 }
 
-/// Everything that a set of statements hands over.
+/// What follows from a set of statements: where the chain continues, and how safe that is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Height of the highest block among the statements.
+    /// Height of the highest final block in the statements.
     pub head: Height,
     /// Hash of that block.
     pub head_hash: Hash,
-    /// Epoch that governs the height above.
+    /// The epoch that votes on the height above the head.
     pub governing: Epoch,
-    /// The lock whose block is adopted at the height above, if there is one.
+    /// The lock whose block is adopted at the height above the head, if there is one.
     pub adopted: Option<StatedLock>,
-    /// Authors of the statements with that lock, who hold the block.
+    /// The survivors that are locked on the adopted block, and can therefore provide it.
     pub holders: Vec<PublicKey>,
-    /// Planned record that the adopted block carries; the recovery record succeeds that one.
+    /// Number of the planned record that the adopted block carries, if there is one.
     pub planned: Option<Epoch>,
     /// Members of the governing epoch whose statements count.
     pub survivors: BTreeSet<PublicKey>,
-    /// How many of these members may lie without harm: the least margin over the epochs concerned.
+    /// How many survivors may lie without making the recovery unsafe. If the adopted block carries
+    /// a planned record, this is the smaller margin of the two epochs.
     pub margin: i64,
-    /// Authors whose statements do not count, and why.
+    /// Authors whose statements do not count, each with the reason.
     pub ignored: Vec<(PublicKey, &'static str)>,
 }
 
 impl Finding {
-    /// Returns the epoch whose record the recovery record succeeds.
+    /// Returns the epoch that the recovery record must succeed.
     pub fn succeeded(&self) -> Epoch {
         self.planned.unwrap_or(self.governing)
     }
 
-    /// Returns height and hash of the last block of the old epochs: the adopted one, or the head.
+    /// Returns height and hash of the last block before the new epoch: the adopted block if there
+    /// is one, and otherwise the head.
     pub fn base(&self) -> (Height, Hash) {
         match &self.adopted {
             Some(lock) => (self.head.next(), lock.block()),
@@ -81,7 +87,7 @@ impl Finding {
     }
 }
 
-/// Why nothing may be adopted.
+/// Why a set of statements does not permit a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// No statement counts.
@@ -110,7 +116,8 @@ pub enum Obstacle {
         /// Members of the epoch.
         n: usize,
     },
-    /// Two proofs of one round are for different blocks: more validators have lied than a quorum tolerates.
+    /// Two different blocks have a proof-of-lock in the same round, so more validators have
+    /// equivocated than the chain tolerates.
     #[error("two blocks have a proof in round {round}: {} and {}", blocks.0, blocks.1)]
     Misbehaviour {
         /// The round.
@@ -121,7 +128,7 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// Stable name, for programs and logs.
+    /// Returns a stable name, for programs and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Nobody => "nobody",
@@ -133,146 +140,186 @@ impl Obstacle {
     }
 }
 
-/// Returns whether others saw a vote of the author above the last vote that the author states, where that matters.
-///
-/// A vote above the author's head in an epoch below the one that governs there, by the author's own chain, does not
-/// matter: a record has superseded that epoch at the head or below. Nothing can be final there by such votes, and no
-/// lock of that epoch is adopted. A member that restarts does not read these votes again: its log starts with the
-/// height to decide in the epoch that governs it. Votes of that epoch, and of a planned one in flight above it, do
-/// matter; an honest member's votes there are above all of its older ones, so others report them. A member whose
-/// chain was rolled back behind the record names the older epoch, and its votes expose it.
-fn is_stale(statement: &Statement, all: &[&Statement]) -> bool {
-    let last = statement.last_vote.map(|vote| vote.vote.position());
-    all.iter()
+/// Returns whether another validator saw a later vote by a statement's author than the author
+/// reports. Then the author's disk was rolled back, and the statement may omit a lock.
+fn is_stale(statement: &Statement, all_statements: &[&Statement]) -> bool {
+    let last_reported = statement.last_vote.map(|signed| signed.vote.position());
+
+    all_statements
+        .iter()
         .flat_map(|other| &other.seen)
-        .filter(|seen| seen.vote.validator == statement.author)
-        // The log may lack votes of heights below the head.
-        .filter(|seen| seen.vote.height > statement.head)
-        .filter(|seen| seen.vote.epoch >= statement.governing)
-        .any(|seen| Some(seen.vote.position()) > last)
+        .map(|signed| &signed.vote)
+        .filter(|vote| vote.validator == statement.author)
+        // An intact consensus log may lack the votes of heights that are already final.
+        .filter(|vote| vote.height > statement.head)
+        // After a restart, an honest author also forgets its votes in an epoch that a record has
+        // ended. That is harmless: they can finalise nothing, and their locks are never adopted.
+        // A rollback is still exposed. Votes in the governing or a later epoch rank above the older
+        // ones, so others report those. And an author that was rolled back to before the record
+        // states the older epoch as governing, so its votes in that epoch are compared.
+        .filter(|vote| vote.epoch >= statement.governing)
+        .any(|vote| Some(vote.position()) > last_reported)
 }
 
-/// Returns what these statements hand over. They must have been checked ([`Statement::check`]); of one author the
-/// last statement counts. `sets` contains at least every epoch in which there may be votes.
+/// Determines from the survivors' statements where the chain continues.
+///
+/// The statements must have passed [`Statement::check`]. If an author has several, the last one
+/// counts. `sets` must contain every epoch in which there may be votes.
 ///
 /// # Errors
-/// Returns why nothing may be adopted.
+/// When too few members have sealed, or the statements contradict one another.
 pub fn judge(statements: &[&Statement], sets: &Sets) -> Result<Finding, Obstacle> {
-    hand_over(statements, sets, false)
+    assess(statements, sets, false)
 }
 
-/// Returns what these statements hand over, after an operator accepted a loss: one sealed member is enough, and blocks
-/// that were final may be missing.
+/// Determines where the chain continues after an operator has accepted data loss. One sealed member
+/// is enough, so blocks that were final may be lost.
 ///
 /// # Errors
-/// Returns why nothing may be adopted: no member has sealed, or the statements contradict one another.
+/// When no member has sealed, or the statements contradict one another.
 pub fn judge_forced(statements: &[&Statement], sets: &Sets) -> Result<Finding, Obstacle> {
-    hand_over(statements, sets, true)
+    assess(statements, sets, true)
 }
 
-fn hand_over(statements: &[&Statement], sets: &Sets, forced: bool) -> Result<Finding, Obstacle> {
-    let latest: BTreeMap<PublicKey, &Statement> = statements
+fn assess(statements: &[&Statement], sets: &Sets, is_forced: bool) -> Result<Finding, Obstacle> {
+    let latest_by_author: BTreeMap<PublicKey, &Statement> = statements
         .iter()
         .map(|statement| (statement.author, *statement))
         .collect();
-    let all: Vec<&Statement> = latest.into_values().collect();
+    let latest_statements: Vec<&Statement> = latest_by_author.into_values().collect();
+
+    // An author that has forgotten votes may have forgotten a lock too, so it is not a survivor.
+    let mut trusted_statements = Vec::new();
     let mut ignored = Vec::new();
-    let used: Vec<&Statement> = all
-        .iter()
-        .copied()
-        .filter(|statement| {
-            let stale = is_stale(statement, &all);
-            if stale {
-                ignored.push((
-                    statement.author,
-                    "other validators saw later votes from it than it reports",
-                ));
-            }
-            !stale
-        })
-        .collect();
-    let top = used.iter().max_by_key(|s| s.head).ok_or(Obstacle::Nobody)?;
-    let (head, head_hash, governing) = (top.head, top.head_hash, top.governing);
-    if let Some(other) = used
-        .iter()
-        .find(|s| s.head == head && (s.head_hash, s.governing) != (head_hash, governing))
-    {
-        return Err(Obstacle::TwoHeads {
-            height: head,
-            blocks: (head_hash, other.head_hash),
-        });
-    }
-    let sealed_members = |epoch: Epoch| -> Result<BTreeSet<PublicKey>, Obstacle> {
-        let set = sets.get(&epoch).ok_or(Obstacle::UnknownEpoch(epoch))?;
-        let counts = |s: &&Statement| {
-            let member = set.member(&s.author);
-            member.is_some_and(|m| m.volume_id == s.volume) && s.sealed >= epoch
-        };
-        let members: BTreeSet<_> = used
-            .iter()
-            .copied()
-            .filter(|s| counts(s))
-            .map(|s| s.author)
-            .collect();
-        let needed = match forced {
-            true => 1,
-            false => fewest_survivors(set),
-        };
-        if members.len() < needed {
-            return Err(Obstacle::TooFew {
-                epoch,
-                have: members.len(),
-                needed,
-                n: set.len(),
-            });
+    for &statement in &latest_statements {
+        if is_stale(statement, &latest_statements) {
+            ignored.push((
+                statement.author,
+                "other validators saw later votes from it than it reports",
+            ));
+        } else {
+            trusted_statements.push(statement);
         }
-        Ok(members)
-    };
-    let survivors = sealed_members(governing)?;
-    let set = sets
+    }
+
+    let highest = statement_with_highest_head(&trusted_statements)?;
+    let governing = highest.governing;
+    let governing_set = sets
         .get(&governing)
         .ok_or(Obstacle::UnknownEpoch(governing))?;
-    let locks: Vec<(&PublicKey, &StatedLock)> = used
+    let survivors = require_survivors(&trusted_statements, governing, governing_set, is_forced)?;
+
+    // The lost validators may have finalised one more block. If so, a survivor is locked on it.
+    let locks: Vec<(&PublicKey, &StatedLock)> = trusted_statements
         .iter()
-        .filter(|s| survivors.contains(&s.author))
-        .filter_map(|s| Some((&s.author, s.lock.as_ref()?)))
-        .filter(|(_, lock)| lock.proof.height == head.next() && lock.proof.epoch == governing)
+        .filter(|statement| survivors.contains(&statement.author))
+        .filter_map(|statement| Some((&statement.author, statement.lock.as_ref()?)))
+        .filter(|(_, lock)| {
+            lock.proof.height == highest.head.next() && lock.proof.epoch == governing
+        })
         .collect();
-    let adopted = locks
+    let adopted_lock = lock_of_highest_round(&locks)?;
+    let block_holders = locks
         .iter()
-        .map(|(_, lock)| *lock)
-        .max_by_key(|lock| lock.round());
-    if let Some(chosen) = adopted
-        && let Some((_, other)) = locks
-            .iter()
-            .find(|(_, lock)| lock.round() == chosen.round() && lock.block() != chosen.block())
-    {
-        return Err(Obstacle::Misbehaviour {
-            round: chosen.round(),
-            blocks: (chosen.block(), other.block()),
-        });
-    }
-    let mut margin = condition_margin(survivors.len(), set);
-    let planned = adopted.and_then(|lock| lock.carries);
-    if let Some(epoch) = planned {
-        let members = sealed_members(epoch)?;
-        let set = sets.get(&epoch).ok_or(Obstacle::UnknownEpoch(epoch))?;
-        margin = margin.min(condition_margin(members.len(), set));
-    }
-    let holders = locks
-        .iter()
-        .filter(|(_, lock)| adopted.is_some_and(|chosen| lock.block() == chosen.block()))
+        .filter(|(_, lock)| adopted_lock.is_some_and(|adopted| lock.block() == adopted.block()))
         .map(|(author, _)| **author)
         .collect();
+
+    // If the adopted block carries a planned record, the validators of that record may already have
+    // voted above the block. So enough of them must have sealed as well.
+    let mut margin = condition_margin(survivors.len(), governing_set);
+    let planned_epoch = adopted_lock.and_then(|lock| lock.carries);
+    if let Some(epoch) = planned_epoch {
+        let planned_set = sets.get(&epoch).ok_or(Obstacle::UnknownEpoch(epoch))?;
+        let planned_survivors =
+            require_survivors(&trusted_statements, epoch, planned_set, is_forced)?;
+        margin = margin.min(condition_margin(planned_survivors.len(), planned_set));
+    }
+
     Ok(Finding {
-        head,
-        head_hash,
+        head: highest.head,
+        head_hash: highest.head_hash,
         governing,
-        adopted: adopted.cloned(),
-        holders,
-        planned,
+        adopted: adopted_lock.cloned(),
+        holders: block_holders,
+        planned: planned_epoch,
         survivors,
         margin,
         ignored,
     })
+}
+
+/// Returns a statement with the highest head. All statements of that height must agree on the block
+/// and on the epoch that follows it.
+fn statement_with_highest_head<'a>(
+    statements: &[&'a Statement],
+) -> Result<&'a Statement, Obstacle> {
+    let highest = statements
+        .iter()
+        .copied()
+        .max_by_key(|statement| statement.head)
+        .ok_or(Obstacle::Nobody)?;
+
+    let contradicting = statements
+        .iter()
+        .filter(|other| other.head == highest.head)
+        .find(|other| other.head_hash != highest.head_hash || other.governing != highest.governing);
+    if let Some(other) = contradicting {
+        return Err(Obstacle::TwoHeads {
+            height: highest.head,
+            blocks: (highest.head_hash, other.head_hash),
+        });
+    }
+    Ok(highest)
+}
+
+/// Returns the members of `set` that have sealed its `epoch`, if they are enough for a recovery.
+fn require_survivors(
+    statements: &[&Statement],
+    epoch: Epoch,
+    set: &ValidatorSet,
+    is_forced: bool,
+) -> Result<BTreeSet<PublicKey>, Obstacle> {
+    let mut survivors = BTreeSet::new();
+    for statement in statements {
+        // A member that runs on another volume has lost its locks, and does not count.
+        let is_member_on_own_volume = set
+            .member(&statement.author)
+            .is_some_and(|member| member.volume_id == statement.volume);
+        if is_member_on_own_volume && statement.sealed >= epoch {
+            survivors.insert(statement.author);
+        }
+    }
+
+    let needed = if is_forced { 1 } else { fewest_survivors(set) };
+    if survivors.len() < needed {
+        return Err(Obstacle::TooFew {
+            epoch,
+            have: survivors.len(),
+            needed,
+            n: set.len(),
+        });
+    }
+    Ok(survivors)
+}
+
+/// Returns the lock of the highest round, if there is any lock. All locks of that round must be on
+/// the same block.
+fn lock_of_highest_round<'a>(
+    locks: &[(&PublicKey, &'a StatedLock)],
+) -> Result<Option<&'a StatedLock>, Obstacle> {
+    let all_locks = || locks.iter().map(|(_, lock)| *lock);
+    let Some(highest) = all_locks().max_by_key(|lock| lock.round()) else {
+        return Ok(None);
+    };
+
+    let contradicting =
+        all_locks().find(|lock| lock.round() == highest.round() && lock.block() != highest.block());
+    if let Some(other) = contradicting {
+        return Err(Obstacle::Misbehaviour {
+            round: highest.round(),
+            blocks: (highest.block(), other.block()),
+        });
+    }
+    Ok(Some(highest))
 }

@@ -1,17 +1,25 @@
-//! Data and checks for the loss of a quorum: ballots, statements, drafts.
+//! The data and the checks by which a chain recovers from the loss of its quorum.
 //!
-//! Everything here is data and pure checks. The registry uses them to decide whether it may continue, each node
-//! repeats them before it stages or accepts a record, and the simulator drives both. `docs/recovery.md` explains the
-//! theory.
+//! The registry leads a recovery, and numbers each attempt with a [`Ballot`]. The steps are:
 //!
-//! - [`ballot`]: starts of the registry, and attempts of a recovery.
-//! - [`statement`]: the statement of a sealed validator.
-//! - [`judge`]: conclusions from a set of statements.
-//! - [`draft`]: the record that follows, and its acknowledgements.
-//! - [`place`](mod@place): the position of such a record, or of its draft, on a chain.
-//! - [`restart`]: the record of a chain that continues from a snapshot file.
-//! - [`promises`]: the registry and the ballot that a node obeys.
-//! - [`veto`](mod@veto): reasons why a node does not seal.
+//! 1. The surviving validators *seal*: they durably promise not to vote again in the epoch. Each
+//!    then signs a [`Statement`] of its last block and its lock. A node refuses to seal while the
+//!    chain may be alive ([`Veto`]), and obeys no outdated registry or ballot ([`Promises`]).
+//! 2. The statements determine the *base*, the last block of the old epoch ([`Finding`]). The base
+//!    is the highest final block that they report, or a locked block directly above that. The
+//!    recovery *adopts* such a locked block, which makes it final.
+//! 3. The registry writes a *draft*: an unsigned epoch record with the new validators, the
+//!    statements and the base ([`Handover`]). Nodes *stage* the draft, that is, store it durably,
+//!    and each answers with an [`Acknowledgement`].
+//! 4. The registry signs the draft, and each node checks the record against its own chain
+//!    ([`place_record`]).
+//!
+//! A *forced* recovery takes the same steps with too few survivors, after an operator has accepted
+//! data loss. With no survivor at all, the chain needs a [`restart`].
+//!
+//! All checks are pure. The registry runs them to decide whether it may continue, each node repeats
+//! them before it stages or accepts a record, and the simulator drives both. `docs/recovery.md`
+//! explains why the protocol is safe.
 
 pub mod ballot;
 pub mod draft;

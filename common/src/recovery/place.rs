@@ -1,21 +1,25 @@
-//! The position of a recovery or forced record, or of its draft, on a chain. This is the only definition: the node's
-//! chain uses it, and so does the simulator.
+//! Validates a recovery, forced or restart record, or a draft, against a node's chain. Both the
+//! node and the simulator use this implementation.
 //!
-//! A record is checked in this order:
+//! Such a record ends an epoch at its *base* block. The validator set that it succeeds is its
+//! *predecessor*. A record is valid if:
 //!
 //! 1. The authority signed it ([`place_record`] only).
-//! 2. It is a recovery or forced record after the epoch in force, whose members form a set.
-//! 3. It succeeds the epoch that the chain up to the base gives, including a planned record in the adopted block,
-//!    which is executed for that.
+//! 2. It is of one of those kinds, its number is above the epoch in force, and its members form a
+//!    validator set.
+//! 3. Its predecessor is the set that is in force after the base. An adopted block may carry a
+//!    planned record that changes this set, so the block is executed first.
 //! 4. It follows from its statements.
-//! 5. Enough nodes staged it, and the holders of the offline keys and the owners accepted a loss of data ([`place_record`] only).
-//! 6. Its base is the end of this chain.
+//! 5. Enough nodes staged it and, if it is forced, the holders of the offline keys and the owners
+//!    accepted data loss ([`place_record`] only).
+//! 6. Its base is the head of this chain, or an adopted block directly above the head.
 //!
-//! The record of a [restart](super::restart) rests on no statements and was staged by nobody; it has rules of its own in the
-//! place of 4 and 5.
+//! The record of a [restart](super::restart) has no statements and is not staged. It has its own
+//! rules instead of 4 and 5.
 //!
-//! The base comes last: a record that contradicts this chain ends the process ([`Conflict`]), and the authority's key
-//! alone, which may be stolen, must not suffice for that.
+//! A breach of rule 6 is reported only if all other rules hold. A record that contradicts this
+//! chain ends the process ([`Conflict`]), and a stolen authority key alone must not be able to
+//! cause that.
 //!
 //! Nothing here changes a chain. The caller makes the result durable, in the right order.
 
@@ -37,17 +41,18 @@ use crate::{
     },
     mutant,
     owners::{check_consent, check_succession},
+    sim_assert,
 };
 
-/// Bytes of a record's EIP-7685 request besides its borsh form: the type.
+/// Length of the type prefix that an EIP-7685 request adds to the borsh encoding of a record.
 const REQUEST_TYPE_BYTES: usize = 1;
 
-/// The facts about a chain on which the placing of a record depends.
+/// The state of a node's chain against which a record is validated.
 #[derive(Clone, Copy)]
 pub struct ChainView<'a> {
-    /// The chain.
+    /// The identity of the chain.
     pub chain: &'a ChainRef,
-    /// The keys that may sign its records.
+    /// The keys that may sign the chain's records.
     pub authorities: &'a Authorities,
     /// Height of the last block.
     pub head: Height,
@@ -57,21 +62,21 @@ pub struct ChainView<'a> {
     pub validators: &'a Arc<ValidatorSet>,
     /// The validators whose epoch ended at the head, if an epoch did.
     pub previous: Option<&'a ValidatorSet>,
-    /// The sets of the chain's epochs, the one in force among them.
+    /// The validator sets of the chain's recent epochs, including the one in force.
     pub sets: &'a Sets,
-    /// Hash of the final block at a height below the head.
+    /// Returns the hash of the final block at a height below the head, if it is available.
     pub block_at: &'a dyn Fn(Height) -> Option<Hash>,
 }
 
 impl ChainView<'_> {
     /// Returns whether the epoch of this record is in force, or was before.
     pub fn has_seen(&self, record: &EpochRecord) -> bool {
-        let known = self.sets.get(&record.number);
-        known.is_some_and(|set| set.record_hash() == record.hash(self.chain))
+        let known_set = self.sets.get(&record.number);
+        known_set.is_some_and(|set| set.record_hash() == record.hash(self.chain))
     }
 }
 
-/// The part of the ledger that placing a record needs.
+/// The ledger operations that validation needs for a record that adopts a block.
 pub trait ExecuteAdopted: CheckDraft {
     /// An executed block.
     type Executed;
@@ -84,16 +89,18 @@ pub trait ExecuteAdopted: CheckDraft {
     /// When the bytes are not a block of this chain.
     fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault>;
 
-    /// Executes a block on top of the head to its end, without a time limit: a quorum stands behind it.
+    /// Executes a block on top of the head. There is no time limit, because a quorum has already
+    /// prevoted for the block.
     ///
     /// # Errors
     /// When the block is not valid there, or the store failed.
     fn execute(&self, block: &[u8]) -> Result<Adopted<Self::Executed>, PlaceError<Self::Error>>;
 }
 
-/// The checks of a record's signatures.
+/// The checks that verify a record's signatures, as a trait so that their results can be cached.
 pub trait CheckDraft {
-    /// Calls [`check_draft`]. The simulator, whose many nodes check the same drafts, caches the results.
+    /// Calls [`check_draft`]. The simulator overrides this with a cache, because its many nodes all
+    /// check the same drafts.
     ///
     /// # Errors
     /// See [`check_draft`].
@@ -120,26 +127,26 @@ pub trait CheckDraft {
     }
 }
 
-/// A block that a record adopts, executed.
+/// The outcome of executing the block that a record adopts.
 #[derive(Clone, Debug)]
 pub struct Adopted<T> {
     /// Result of the execution.
     pub executed: T,
-    /// The set of the planned record that the block carries, if there is one.
+    /// The validators of the planned record that the block carries, if there is one.
     pub carries: Option<ValidatorSet>,
 }
 
-/// Position of a record.
+/// What the caller needs in order to apply a valid record, or to stage a valid draft.
 #[derive(Clone, Debug)]
 pub struct Placed<T> {
-    /// The adopted block, executed, if it is above the head.
+    /// The executed block that the record adopts, unless the chain already contains that block.
     pub adopted: Option<T>,
-    /// The set that the record succeeds.
+    /// The validator set that the record succeeds.
     pub succeeded: Arc<ValidatorSet>,
 }
 
-/// Finds the position of a signed record, with all checks; `None` when its epoch is in force, or was before. `block`
-/// is the adopted block, if it is available.
+/// Validates a signed record with all checks. Returns `None` if its epoch is in force, or was
+/// before. `block` is the encoded block that the record adopts, if it is available.
 ///
 /// # Errors
 /// The first fault found.
@@ -149,28 +156,31 @@ pub fn place_record<L: ExecuteAdopted>(
     block: Option<&[u8]>,
     ledger: &L,
 ) -> Result<Option<Placed<L::Executed>>, PlaceError<L::Error>> {
-    check_signed(view, signed)?;
+    check_form_and_signature(view, signed)?;
     if view.has_seen(&signed.record) {
         return Ok(None);
     }
-    place(view, (&signed.record, Some(signed)), block, ledger).map(Some)
+    validate(view, RecordOrDraft::signed(signed), block, ledger).map(Some)
 }
 
-/// Finds the position of a draft that is to be staged under `ballot`. `staged` is the ballot of the draft that is
-/// already staged; a draft of an equal or a higher ballot replaces it.
+/// Validates a draft that is to be staged under `ballot`. If another draft is already staged, under
+/// `staged_ballot`, only a draft of an equal or higher ballot may replace it.
 ///
 /// # Errors
 /// The first fault found.
 pub fn place_draft<L: ExecuteAdopted>(
     view: &ChainView<'_>,
-    (ballot, staged): (Ballot, Option<Ballot>),
+    (ballot, staged_ballot): (Ballot, Option<Ballot>),
     draft: &EpochRecord,
     block: Option<&[u8]>,
     ledger: &L,
 ) -> Result<Placed<L::Executed>, PlaceError<L::Error>> {
-    if let Some(staged) = staged.filter(|staged| *staged > ballot) {
-        return Err(Void::Ballot(staged).into());
+    if let Some(staged_ballot) = staged_ballot
+        && staged_ballot > ballot
+    {
+        return Err(Void::Ballot(staged_ballot).into());
     }
+
     let size = draft.size();
     if size > MAX_DRAFT_BYTES {
         return Err(Void::Size(size).into());
@@ -178,262 +188,392 @@ pub fn place_draft<L: ExecuteAdopted>(
     if view.has_seen(draft) {
         return Err(Void::InForce.into());
     }
-    place(view, (draft, None), block, ledger)
+
+    validate(view, RecordOrDraft::draft(draft), block, ledger)
 }
 
-/// Returns whether a record proves that the epoch in force has ended: it passes every check that needs no block. A stolen authority
-/// key alone cannot make such a record.
+/// Returns whether a record proves that the epoch in force has ended, because it passes every check
+/// that needs no block. A stolen authority key alone cannot make such a record.
 pub fn ends_epoch(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
-    let (record, ended) = (&signed.record, view.validators);
-    let step = record.number.0.saturating_sub(ended.epoch().0);
-    let is_founded = || match record.kind {
-        RecordKind::Restart => {
-            check_restart(view.chain, view.authorities, signed).is_ok()
-                && is_answered_for(view, signed)
-        }
-        _ => check_founded(
-            view,
-            (record, Some(signed)),
-            (ended, view.sets),
-            &WithoutBlocks,
-        )
-        .is_ok(),
+    let record = &signed.record;
+    let epoch_step = record.number.0.saturating_sub(view.validators.epoch().0);
+
+    let is_next_record = record.succeeds == view.validators.record_hash()
+        && (1..=MAX_EPOCH_STEP).contains(&epoch_step);
+    let is_well_formed = || {
+        record.expiry_height.is_none()
+            && check_members(record).is_ok()
+            && check_form_and_signature(view, signed).is_ok()
     };
-    record.succeeds == ended.record_hash()
-        && (1..=MAX_EPOCH_STEP).contains(&step)
-        && record.expiry_height.is_none()
-        && check_members(record).is_ok()
-        && check_signed(view, signed).is_ok()
-        && (is_founded() || mutant!(SignatureEndsEpoch))
+
+    is_next_record
+        && is_well_formed()
+        && (has_support_beyond_authority(view, signed) || mutant!(SignatureEndsEpoch))
 }
 
-/// The ledger of a check that reads no block.
-struct WithoutBlocks;
+/// Returns whether others than the authority support a record that succeeds the epoch in force:
+/// owners or offline keys for a restart, and sealed validators for a recovery.
+fn has_support_beyond_authority(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
+    if signed.record.kind == RecordKind::Restart {
+        return check_restart(view.chain, view.authorities, signed).is_ok()
+            && is_restart_approved_by_people(view, signed);
+    }
 
-impl CheckDraft for WithoutBlocks {}
+    let subject = RecordOrDraft::signed(signed);
+    check_justification(view, subject, view.validators, view.sets, &UncachedChecks).is_ok()
+}
 
-/// Whether owners or offline keys stand behind a valid restart. The authority's signature alone may be a thief's.
-fn is_answered_for(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
-    match view.validators.ownership() {
-        Some(_) => {
-            signed.record.ownership.is_some()
-                && check_consent(view.chain, view.validators, signed).is_ok()
-        }
-        None => view.authorities.offline.is_some(),
+/// Provides the default [`CheckDraft`] to callers that have no ledger.
+struct UncachedChecks;
+
+impl CheckDraft for UncachedChecks {}
+
+/// Returns whether owners or holders of offline keys approved a restart, and not just the
+/// authority, whose key may be stolen. The record must have passed [`check_restart`].
+fn is_restart_approved_by_people(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
+    if view.validators.ownership().is_some() {
+        signed.record.ownership.is_some()
+            && check_consent(view.chain, view.validators, signed).is_ok()
+    } else {
+        // If the chain has offline keys, `check_restart` has verified their approval.
+        view.authorities.offline.is_some()
     }
 }
 
-/// Checks the parts of a signed record that do not depend on the chain.
-fn check_signed(view: &ChainView<'_>, signed: &SignedRecord) -> Result<(), MalformedRecord> {
+/// Checks the kind and the size of a record, and the authority's signature.
+fn check_form_and_signature(
+    view: &ChainView<'_>,
+    signed: &SignedRecord,
+) -> Result<(), MalformedRecord> {
     let record = &signed.record;
     if !record.kind.stands_alone() || record.handover.is_none() {
         return Err(MalformedRecord::Kind(record.kind.clone()));
     }
+
     let size = REQUEST_TYPE_BYTES + signed.size();
     if size > MAX_RECORD_BYTES {
         return Err(MalformedRecord::Size(size));
     }
-    match view.authorities.signer_among(view.chain, view.sets, signed) {
-        Some(_) => Ok(()),
-        // Its own owners are authentic, and those before them may be forgotten.
-        None if record.charter().is_some() && view.has_seen(record) => Ok(()),
-        None => Err(MalformedRecord::Signature),
+
+    let signer = view.authorities.signer_among(view.chain, view.sets, signed);
+    if signer.is_some() {
+        return Ok(());
+    }
+
+    // Under a charter, the owners of the preceding epoch appoint the signer, and this node may have
+    // forgotten that epoch. A record that has already been in force is authentic anyway.
+    if record.charter().is_some() && view.has_seen(record) {
+        return Ok(());
+    }
+    Err(MalformedRecord::Signature)
+}
+
+/// The subject of a validation: a signed record, or a draft.
+#[derive(Clone, Copy)]
+struct RecordOrDraft<'a> {
+    record: &'a EpochRecord,
+    /// The same record with its signatures; `None` for a draft.
+    signed: Option<&'a SignedRecord>,
+}
+
+impl<'a> RecordOrDraft<'a> {
+    fn signed(signed: &'a SignedRecord) -> Self {
+        Self {
+            record: &signed.record,
+            signed: Some(signed),
+        }
+    }
+
+    fn draft(record: &'a EpochRecord) -> Self {
+        Self {
+            record,
+            signed: None,
+        }
     }
 }
 
-/// A record; the second part is missing while it is a draft.
-type Subject<'a> = (&'a EpochRecord, Option<&'a SignedRecord>);
-
-/// Finds the position of a record, executes the adopted block, and checks everything except the authority's signature.
-fn place<L: ExecuteAdopted>(
+/// Checks everything except the authority's signature, and executes the adopted block if the chain
+/// does not contain it yet.
+fn validate<L: ExecuteAdopted>(
     view: &ChainView<'_>,
-    subject: Subject<'_>,
+    subject: RecordOrDraft<'_>,
     block: Option<&[u8]>,
     ledger: &L,
 ) -> Result<Placed<L::Executed>, PlaceError<L::Error>> {
-    let record = subject.0;
+    let record = subject.record;
     let handover = match record.handover.as_deref() {
         Some(handover) if record.kind.stands_alone() => handover,
         _ => return Err(Void::Kind.into()),
     };
-    let (number, in_force) = (record.number, view.validators.epoch());
-    if number <= in_force {
-        return Err(Void::Number { number, in_force }.into());
-    }
-    if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(Void::Jump { number, in_force }.into());
-    }
+    check_epoch_number(record.number, view.validators.epoch())?;
     if record.expiry_height.is_some() {
         return Err(Void::Expiry.into());
     }
     check_members(record).map_err(Void::from)?;
+
     if record.kind == RecordKind::Restart {
-        // Nobody stages a restart.
-        let signed = subject.1.ok_or(Void::Kind)?;
+        // A restart is never staged, so it cannot be a draft.
+        let signed = subject.signed.ok_or(Void::Kind)?;
         return Ok(Placed {
             adopted: None,
-            succeeded: place_restart(view, signed, handover)?,
+            succeeded: validate_restart(view, signed, handover)?,
         });
     }
-    let (base, head) = (record.base_height, view.head);
-    let adopted = if base <= head {
-        check_base(view, subject, handover, ledger)?;
-        None
+
+    // The base is either the head, or an adopted block that must be executed on top of the head.
+    let base = record.base_height;
+    let (executed_block, planned_set) = if base <= view.head {
+        check_base_is_head(view, subject, handover, ledger)?;
+        (None, None)
     } else {
-        let block = block.filter(|_| base == head.next() && handover.adopted);
-        let block = block.ok_or(Misplaced::Behind { base, head })?;
-        let (found, named) = (ledger.hash(block)?, handover.base);
-        if found != named {
-            return Err(BlockFault::Hash { found, named }.into());
-        }
-        Some(ledger.execute(block)?)
+        let adopted = execute_adopted_block(view, base, handover, block, ledger)?;
+        (Some(adopted.executed), adopted.carries)
     };
-    // A node that has the adopted block by votes is one epoch ahead, if the block carried a record.
-    let governing = match &adopted {
-        None if handover.adopted => view.previous,
-        _ => None,
-    };
-    let governing = governing.unwrap_or(view.validators).epoch();
-    let (executed, carried) = match adopted {
-        Some(Adopted { executed, carries }) => {
-            check_locks(handover, carries.as_ref().map(ValidatorSet::epoch))?;
-            (Some(executed), carries)
-        }
-        None => (None, None),
-    };
-    let extended = carried.clone().map(|set| with_set(view.sets, set));
-    let sets = extended.as_ref().unwrap_or(view.sets);
-    let succeeded = carried.map_or_else(|| Arc::clone(view.validators), Arc::new);
-    if record.succeeds != succeeded.record_hash() || number <= succeeded.epoch() {
-        let epoch = succeeded.epoch();
+
+    // If the adopted block carries a planned record, that record's validators are the predecessor.
+    // The chain does not know them yet, so they are added to a copy of its sets.
+    let extended_sets = planned_set.clone().map(|set| with_set(view.sets, set));
+    let sets = extended_sets.as_ref().unwrap_or(view.sets);
+    let predecessor = planned_set.map_or_else(|| Arc::clone(view.validators), Arc::new);
+    if record.succeeds != predecessor.record_hash() || record.number <= predecessor.epoch() {
+        let epoch = predecessor.epoch();
         return Err(Void::Predecessor { epoch, base }.into());
     }
-    let finding = check_founded(view, subject, (&succeeded, sets), ledger)?;
-    if let Some(finding) = finding.filter(|finding| finding.governing != governing) {
+
+    let assessment = check_justification(view, subject, &predecessor, sets, ledger)?;
+
+    // The statements must be of the epoch that votes on the block above their head. If this node
+    // has already finalised the adopted block, and that block ended an epoch, the statements are of
+    // the previous epoch and not of the one in force.
+    let is_adopted_block_final = handover.adopted && executed_block.is_none();
+    let governing = match view.previous {
+        Some(previous_validators) if is_adopted_block_final => previous_validators.epoch(),
+        _ => view.validators.epoch(),
+    };
+    if let Some(assessment) = assessment
+        && assessment.governing != governing
+    {
         return Err(Void::Governing {
-            stated: finding.governing,
-            height: finding.head.next(),
+            stated: assessment.governing,
+            height: assessment.head.next(),
             governing,
         }
         .into());
     }
+
     Ok(Placed {
-        adopted: executed,
-        succeeded,
+        adopted: executed_block,
+        succeeded: predecessor,
     })
 }
 
-/// Checks that the record of a restart has its place on the head. Returns the set that it succeeds.
-fn place_restart(
+/// Checks that a record's number is above the epoch in force, by at most [`MAX_EPOCH_STEP`].
+fn check_epoch_number(number: Epoch, in_force: Epoch) -> Result<(), Void> {
+    if number <= in_force {
+        return Err(Void::Number { number, in_force });
+    }
+    if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
+        return Err(Void::Jump { number, in_force });
+    }
+    Ok(())
+}
+
+/// Executes the base of a record that is above the head, and checks that block against the
+/// handover. Unless the base is an adopted block directly above the head, the node must sync first.
+fn execute_adopted_block<L: ExecuteAdopted>(
+    view: &ChainView<'_>,
+    base: Height,
+    handover: &Handover,
+    block: Option<&[u8]>,
+    ledger: &L,
+) -> Result<Adopted<L::Executed>, PlaceError<L::Error>> {
+    let head = view.head;
+    let block = match block {
+        Some(block) if base == head.next() && handover.adopted => block,
+        _ => return Err(Misplaced::Behind { base, head }.into()),
+    };
+
+    let block_hash = ledger.hash(block)?;
+    if block_hash != handover.base {
+        return Err(BlockFault::Hash {
+            found: block_hash,
+            named: handover.base,
+        }
+        .into());
+    }
+
+    let adopted = ledger.execute(block)?;
+    let planned_epoch = adopted.carries.as_ref().map(ValidatorSet::epoch);
+    check_stated_planned_epoch(handover, planned_epoch)?;
+    Ok(adopted)
+}
+
+/// Checks that a restart may take effect at the head. Returns the validator set that it succeeds.
+fn validate_restart(
     view: &ChainView<'_>,
     signed: &SignedRecord,
     handover: &Handover,
 ) -> Result<Arc<ValidatorSet>, Misplaced> {
     let record = &signed.record;
+    sim_assert!(
+        record.kind == RecordKind::Restart,
+        "only a restart is exempt from statements"
+    );
     check_restart(view.chain, view.authorities, signed).map_err(Void::from)?;
-    let (base, head) = (record.base_height, view.head);
+
+    let base = record.base_height;
+    let head = view.head;
     if base > head {
         return Err(Misplaced::Behind { base, head });
     }
-    if let Some(conflict) = conflict(view, base, handover) {
-        let mut known = view.sets.values();
-        let is_of_chain = known.any(|set| set.record_hash() == record.succeeds);
-        return Err(match is_answered_for(view, signed) && is_of_chain {
-            true => conflict.into(),
-            false => Void::from(RestartFault::ChainGoesOn).into(),
-        });
+
+    // A conflict stops the node. A stolen authority key alone must not cause that, so the restart
+    // must also be approved by people, and succeed an epoch of this chain.
+    if let Some(conflict) = find_conflict(view, base, handover) {
+        let has_known_predecessor = find_predecessor(view, record).is_some();
+        if is_restart_approved_by_people(view, signed) && has_known_predecessor {
+            return Err(conflict.into());
+        }
+        return Err(Void::from(RestartFault::ChainGoesOn).into());
     }
+
     if record.succeeds != view.validators.record_hash() {
         let epoch = view.validators.epoch();
         return Err(Void::Predecessor { epoch, base }.into());
     }
+
     check_succession(view.chain, view.validators, record)
         .and_then(|()| check_consent(view.chain, view.validators, signed))
         .map_err(|fault| Void::from(RestartFault::from(fault)))?;
-    match old_validator(&record.members, view.sets) {
-        Some(old) => Err(Void::from(RestartFault::OldValidator(old.node_id.clone())).into()),
-        None => Ok(Arc::clone(view.validators)),
+
+    // A reused key or volume could vote on both the old and the restarted chain.
+    if let Some(member) = old_validator(&record.members, view.sets) {
+        return Err(Void::from(RestartFault::OldValidator(member.node_id.clone())).into());
     }
+    Ok(Arc::clone(view.validators))
 }
 
-/// Checks that a record follows from its statements, and that enough nodes staged it if it is no draft any more.
-fn check_founded<L: CheckDraft>(
+/// Checks that a record or draft follows from its statements. A signed record must also have enough
+/// acknowledgements and, if it is forced, the consent to data loss.
+///
+/// Returns the assessment of the statements, which is `None` only in mutation tests.
+fn check_justification<L: CheckDraft>(
     view: &ChainView<'_>,
-    (record, signed): Subject<'_>,
-    (succeeded, sets): (&ValidatorSet, &Sets),
+    subject: RecordOrDraft<'_>,
+    predecessor: &ValidatorSet,
+    sets: &Sets,
     ledger: &L,
 ) -> Result<Option<Finding>, Void> {
-    if mutant!(ForcedUnfounded) && record.kind == RecordKind::Forced {
+    if mutant!(ForcedUnfounded) && subject.record.kind == RecordKind::Forced {
         return Ok(None);
     }
-    let finding = ledger.check_draft(view.chain, record, sets)?;
-    if let Some(signed) = signed {
-        ledger.check_acknowledgements(view.chain, signed, succeeded)?;
-        let epoch = finding.governing;
-        if let Some(governing) = sets.get(&epoch) {
-            check_witnesses(view.chain, signed, governing)?;
-        }
-        let consents = |lost| view.authorities.consent_to(view.chain, signed, lost);
-        if !sets.get(&epoch).is_some_and(consents) {
-            return Err(Void::NotAccepted { epoch });
-        }
+
+    let assessment = ledger.check_draft(view.chain, subject.record, sets)?;
+    let Some(signed) = subject.signed else {
+        return Ok(Some(assessment));
+    };
+
+    ledger.check_acknowledgements(view.chain, signed, predecessor)?;
+
+    // The set that lost its quorum differs from the predecessor if the adopted block carries a
+    // planned record.
+    let lost_epoch = assessment.governing;
+    let Some(lost_set) = sets.get(&lost_epoch) else {
+        return Err(Void::NotAccepted { epoch: lost_epoch });
+    };
+    check_witnesses(view.chain, signed, lost_set)?;
+    if !view.authorities.consent_to(view.chain, signed, lost_set) {
+        return Err(Void::NotAccepted { epoch: lost_epoch });
     }
-    Ok(Some(finding))
+
+    Ok(Some(assessment))
 }
 
-/// Checks that a base which is not above the head is the head. If it is not, the rest of the record is checked first.
-fn check_base<L: ExecuteAdopted>(
+/// Checks that a base at or below the head is the head block itself.
+///
+/// Any other base is a [`Conflict`], which stops the node. So the conflict is reported only if the
+/// record is justified, and otherwise the record is just invalid.
+fn check_base_is_head<L: ExecuteAdopted>(
     view: &ChainView<'_>,
-    subject: Subject<'_>,
+    subject: RecordOrDraft<'_>,
     handover: &Handover,
     ledger: &L,
 ) -> Result<(), Misplaced> {
-    let (record, base) = (subject.0, subject.0.base_height);
-    let Some(conflict) = conflict(view, base, handover) else {
+    let base = subject.record.base_height;
+    let Some(conflict) = find_conflict(view, base, handover) else {
         return Ok(());
     };
-    if !mutant!(ConflictFirst) {
-        let mut known = view.sets.values();
-        let succeeded = known.find(|set| set.record_hash() == record.succeeds);
-        let epoch = view.validators.epoch();
-        let succeeded = succeeded.filter(|_| !mutant!(ConflictIgnored));
-        // One validator can found a forced record on an epoch from before the owners, who never consented to it.
-        let is_owned = |set: &ValidatorSet| set.ownership().is_some();
-        let succeeded = succeeded.filter(|set| is_owned(set) || !is_owned(view.validators));
-        let succeeded = succeeded.ok_or(Void::Predecessor { epoch, base })?;
-        check_founded(view, subject, (succeeded, view.sets), ledger)?;
+    if mutant!(ConflictFirst) {
+        return Err(conflict.into());
     }
+
+    // In an epoch from before the chain had owners, one validator's statement justifies a forced
+    // record. Such a record must not stop this node, because the owners never consented to it.
+    let predates_owners =
+        |set: &ValidatorSet| set.ownership().is_none() && view.validators.ownership().is_some();
+    let predecessor = match find_predecessor(view, subject.record) {
+        Some(set) if !predates_owners(set) && !mutant!(ConflictIgnored) => set,
+        _ => {
+            let epoch = view.validators.epoch();
+            return Err(Void::Predecessor { epoch, base }.into());
+        }
+    };
+
+    check_justification(view, subject, predecessor, view.sets, ledger)?;
     Err(conflict.into())
 }
 
-/// Returns the contradiction between this chain and a base that is not above its head, if there is one. A head above the
-/// base is one by itself, also where the block at the base is not at hand: the record ends the chain there.
-fn conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Option<Conflict> {
-    let (head, named) = (view.head, handover.base);
-    let own = match base == head {
-        true => Some(view.head_hash),
-        false => (view.block_at)(base),
-    };
-    match own {
-        Some(own) if own == named && base == head => None,
-        Some(found) if found != named => Some(Conflict::Fork {
-            height: base,
-            named,
-            found,
-        }),
-        _ => Some(Conflict::Above { base, head }),
-    }
+/// Returns the validator set that a record succeeds, if it is of a recent epoch of this chain.
+fn find_predecessor<'a>(view: &ChainView<'a>, record: &EpochRecord) -> Option<&'a ValidatorSet> {
+    view.sets
+        .values()
+        .find(|set| set.record_hash() == record.succeeds)
 }
 
-/// Checks that the adopted block carries the planned record that the statements name.
-fn check_locks(handover: &Handover, found: Option<Epoch>) -> Result<(), BlockFault> {
-    let locks = handover.statements.iter();
-    let locks = locks.filter_map(|signed| signed.statement.lock.as_ref());
-    let mut of_base = locks.filter(|lock| lock.block() == handover.base);
-    match of_base.find(|lock| lock.carries != found) {
+/// Returns how this chain contradicts a base at or below its head, if it does.
+fn find_conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Option<Conflict> {
+    let head = view.head;
+    sim_assert!(
+        base <= head,
+        "only a base that the chain has reached can be a conflict"
+    );
+
+    let own_hash = if base == head {
+        Some(view.head_hash)
+    } else {
+        (view.block_at)(base)
+    };
+    if let Some(own_hash) = own_hash
+        && own_hash != handover.base
+    {
+        return Some(Conflict::Fork {
+            height: base,
+            named: handover.base,
+            found: own_hash,
+        });
+    }
+
+    // The record ends the epoch at its base. So any final block above the base contradicts the
+    // record, even if the block at the base is not available for comparison.
+    (base != head).then_some(Conflict::Above { base, head })
+}
+
+/// Checks that every lock on the adopted block states the planned record that the block really
+/// carries. `planned_epoch` is the number of that record, if there is one.
+fn check_stated_planned_epoch(
+    handover: &Handover,
+    planned_epoch: Option<Epoch>,
+) -> Result<(), BlockFault> {
+    let wrong_lock = handover
+        .statements
+        .iter()
+        .filter_map(|signed| signed.statement.lock.as_ref())
+        .find(|lock| lock.block() == handover.base && lock.carries != planned_epoch);
+
+    match wrong_lock {
         None => Ok(()),
         Some(lock) => Err(BlockFault::Carries {
-            found,
+            found: planned_epoch,
             stated: lock.carries,
         }),
     }

@@ -1,8 +1,11 @@
-//! The registry and the attempt that a node obeys in a recovery: state that must survive a restart.
+//! A node's durable record of which registry and which ballot it obeys.
 //!
-//! A node keeps the newest start of a registry that it has met, and accepts a newer one only from a registry whose
-//! list of starts contains that one. It keeps the highest ballot that it answered, and obeys none below it. Both are
-//! durable before the node answers anything.
+//! A node stores the latest [registry start](RegistryStart) that it has accepted. It accepts
+//! another registry only if that registry's store lists this start, or if an operator orders a
+//! *takeover*. This fences a registry that runs from an old copy of the store.
+//!
+//! The node also stores the highest ballot that it has answered, and obeys no lower one. Both
+//! values must be durable before the node answers the registry.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -14,13 +17,13 @@ use crate::{
     mutant,
 };
 
-/// Why a registry, or a directive of it, is not obeyed.
+/// Why a node refuses a registry, or one of its directives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PromiseRefusal {
     /// The registry introduced itself without a start.
     #[error("it names no registry start")]
     NoStart,
-    /// The registry's store lacks the start that the node has met.
+    /// The registry's store does not list the start that the node last accepted.
     #[error(
         "this node has seen registry start {} ({}), which this registry's store does not know: the store is older, or a \
          different one; a takeover is an operator's decision",
@@ -33,7 +36,7 @@ pub enum PromiseRefusal {
          requires an appointment of a higher generation: axolotl authority appoint"
     )]
     NotAppointed(u64),
-    /// The ballot is of a start that the node has not met, or that a later one replaced.
+    /// The ballot is not of the start that the node last accepted.
     #[error("ballot {0} is not from the registry start that this node last saw")]
     OtherStart(Ballot),
     /// The node has answered a higher ballot.
@@ -44,7 +47,7 @@ pub enum PromiseRefusal {
         /// The highest ballot that the node answered.
         promised: Ballot,
     },
-    /// The start or the attempt has a number that no registry reaches.
+    /// The number of the start or of the attempt is higher than an honest registry ever goes.
     #[error("its number {number} is more than {MAX_COUNTER_STEP} above the last one, {last}")]
     Jump {
         /// Number of the start or of the attempt.
@@ -55,7 +58,7 @@ pub enum PromiseRefusal {
 }
 
 impl PromiseRefusal {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoStart => "no_start",
@@ -68,149 +71,177 @@ impl PromiseRefusal {
     }
 }
 
-fn check_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
-    match number.saturating_sub(last) > MAX_COUNTER_STEP && !mutant!(NumbersJump) {
-        true => Err(PromiseRefusal::Jump { number, last }),
-        false => Ok(()),
+/// Checks that a counter is at most [`MAX_COUNTER_STEP`] above its last known value.
+fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
+    if number.saturating_sub(last) > MAX_COUNTER_STEP && !mutant!(NumbersJump) {
+        return Err(PromiseRefusal::Jump { number, last });
     }
+    Ok(())
 }
 
-/// Promises of a node.
+/// The registry start and the ballot that a node has promised to obey.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Promises {
-    /// The newest start of a registry that the node has met.
+    /// The latest registry start that the node has accepted.
     pub met: Option<RegistryStart>,
-    /// Generation of the authority under which the node met it.
+    /// Generation of the authority under which the node accepted that start.
     pub generation: u64,
-    /// The highest ballot that the node answered.
+    /// The highest ballot that the node has answered.
     pub promised: Option<Ballot>,
-    /// The appointment with which these promises may lapse, and `met` and `generation` from before it.
+    /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
+    /// the earlier values of `met` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
     pub provisional: Option<(Unanchored, (Option<RegistryStart>, u64))>,
 }
 
 impl Promises {
-    /// Handles the introduction of a registry with all starts of its store, the current one last.
+    /// Returns the promises after accepting a registry, on a chain whose authority never changes.
+    /// `starts` lists all starts in the registry's store, with the current one last.
     ///
     /// # Errors
-    /// Returns why the registry is refused.
+    /// When the node must refuse the registry.
     pub fn meet(self, starts: &[RegistryStart], take_over: bool) -> Result<Self, PromiseRefusal> {
-        let last = self.met.map_or(0, |met| met.counter);
-        self.meet_above(last, starts, take_over)
+        let last_counter = self.met.map_or(0, |start| start.counter);
+        self.accept_current_start(last_counter, starts, take_over)
     }
 
-    /// Returns the promises that still bind a node; see [`Unanchored::has_lapsed`]. Seals and staged drafts never lapse.
+    /// Returns the promises that still bind the node, without those made under an appointment that
+    /// [has lapsed](Unanchored::has_lapsed). Seals and staged drafts never lapse.
     #[must_use]
-    pub fn in_force(self, validators: &ValidatorSet, certified: Option<Epoch>) -> Self {
-        match self.provisional {
-            Some((appointment, (met, generation)))
-                if appointment.has_lapsed(validators, certified) =>
-            {
-                Self {
-                    met,
-                    generation,
-                    ..Self::default()
-                }
+    pub fn in_force(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
+        let Some((appointment, (earlier_start, earlier_generation))) = self.provisional else {
+            return self;
+        };
+
+        if appointment.has_lapsed(validators, certified_epoch) {
+            Self {
+                met: earlier_start,
+                generation: earlier_generation,
+                ..Self::default()
             }
-            Some((appointment, _)) if appointment.is_anchored(validators) => Self {
+        } else if appointment.is_anchored(validators) {
+            Self {
                 provisional: None,
                 ..self
-            },
-            _ => self,
+            }
+        } else {
+            self
         }
     }
 
-    /// As [`Self::meet_under`], where the genesis names offline keys: a take-over needs a higher generation than the last registry
-    /// had.
+    /// Accepts a registry like [`Self::meet_under`], on a chain with offline keys. There a takeover
+    /// needs an authority of a higher generation than the last registry had.
     ///
     /// # Errors
-    /// Returns why the registry is refused.
+    /// When the node must refuse the registry.
     pub fn meet_appointed(
         self,
         mandate: Mandate,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let is_known = self.met.is_none_or(|met| starts.contains(&met));
-        if take_over
-            && !is_known
-            && mandate.generation <= self.generation
-            && !mutant!(TakeOverUnappointed)
-        {
+        let is_same_store = self.met.is_none_or(|start| starts.contains(&start));
+        let replaces_store = take_over && !is_same_store;
+        let is_newly_appointed = mandate.generation > self.generation;
+        if replaces_store && !is_newly_appointed && !mutant!(TakeOverUnappointed) {
             return Err(PromiseRefusal::NotAppointed(self.generation));
         }
+
         self.meet_under(mandate, starts, take_over)
     }
 
-    /// As [`Self::meet`], where the authority can be replaced. Counters are bounded by the generation, not by the last start: a
-    /// thief could raise that on some nodes, step by step, until no counter suits them all.
+    /// Accepts a registry like [`Self::meet`], on a chain whose authority can be replaced.
     ///
     /// # Errors
-    /// Returns why the registry is refused.
+    /// When the node must refuse the registry.
     pub fn meet_under(
         self,
         mandate: Mandate,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
+        // The generation limits the start counter. If the last accepted start did, a thief of the
+        // key could raise the counter on some nodes, step by step, until no value suits all nodes.
         let generation = mandate.generation;
-        let before = self
-            .provisional
-            .map_or((self.met, self.generation), |(_, before)| before);
-        let provisional = mandate.unanchored.map(|appointment| (appointment, before));
-        let met = match mutant!(StartsRatchet) {
-            true => self.meet(starts, take_over),
-            false => self.meet_above(counters_before(generation), starts, take_over),
+        let accepted = if mutant!(StartsRatchet) {
+            self.meet(starts, take_over)?
+        } else {
+            self.accept_current_start(counters_before(generation), starts, take_over)?
         };
+
+        // If the appointment lapses, the node returns to its last promises that were not
+        // provisional themselves.
+        let fallback = match self.provisional {
+            Some((_, earlier_fallback)) => earlier_fallback,
+            None => (self.met, self.generation),
+        };
+        let provisional = mandate
+            .unanchored
+            .map(|appointment| (appointment, fallback));
+
         Ok(Self {
             generation,
             provisional,
-            ..met?
+            ..accepted
         })
     }
 
-    /// Meets a start whose counter is at most [`MAX_COUNTER_STEP`] above `last`.
-    fn meet_above(
+    /// Accepts the last of `starts`, whose counter may exceed `base_counter` by at most
+    /// [`MAX_COUNTER_STEP`].
+    fn accept_current_start(
         self,
-        last: u64,
+        base_counter: u64,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let Some(speaks) = starts.last() else {
+        let Some(current_start) = starts.last() else {
             return Err(PromiseRefusal::NoStart);
         };
-        check_step(speaks.counter, last)?;
-        match self.met {
-            Some(met) if !take_over && !starts.contains(&met) => {
-                Err(PromiseRefusal::OtherStore(met))
-            }
-            _ => Ok(Self {
-                met: Some(*speaks),
-                ..self
-            }),
+        check_counter_step(current_start.counter, base_counter)?;
+
+        // A store that lacks the start which this node last accepted is an old copy, or another
+        // store altogether. Only a takeover lets such a store replace the previous one.
+        if let Some(accepted_start) = self.met
+            && !take_over
+            && !starts.contains(&accepted_start)
+        {
+            return Err(PromiseRefusal::OtherStore(accepted_start));
         }
+
+        Ok(Self {
+            met: Some(*current_start),
+            ..self
+        })
     }
 
     /// Checks that a directive of this ballot may be obeyed.
     ///
     /// # Errors
-    /// Returns why not.
+    /// When the ballot is of another start, too far ahead, or below the promised one.
     pub fn check(&self, ballot: &Ballot) -> Result<(), PromiseRefusal> {
         if self.met != Some(ballot.start) {
             return Err(PromiseRefusal::OtherStart(*ballot));
         }
-        let last = self.promised.filter(|last| last.start == ballot.start);
-        check_step(ballot.attempt, last.map_or(0, |last| last.attempt))?;
-        match self.promised {
-            Some(promised) if *ballot < promised => Err(PromiseRefusal::Below {
+
+        // Each start numbers its attempts from the beginning.
+        let last_attempt = match self.promised {
+            Some(promised) if promised.start == ballot.start => promised.attempt,
+            _ => 0,
+        };
+        check_counter_step(ballot.attempt, last_attempt)?;
+
+        if let Some(promised) = self.promised
+            && *ballot < promised
+        {
+            return Err(PromiseRefusal::Below {
                 ballot: *ballot,
                 promised,
-            }),
-            _ => Ok(()),
+            });
         }
+        Ok(())
     }
 
-    /// Promises to obey nothing below this ballot.
+    /// Promises to obey no ballot below this one.
     ///
     /// # Errors
     /// See [`Self::check`].
@@ -247,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_is_met_when_its_store_knows_the_start_met_before() {
+    fn a_registry_is_accepted_only_if_it_lists_the_last_accepted_start_or_takes_over() {
         let (a, b, c) = (start(1, 1), start(2, 2), start(3, 3));
         // A copy of the store from before b, started more often than the original.
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
@@ -275,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn no_ballot_below_one_that_was_answered() {
+    fn a_ballot_below_the_promised_one_or_of_another_registry_start_is_refused() {
         let (a, b) = (start(1, 1), start(2, 2));
         let met_a = Promises::default().meet(&[a], false).unwrap();
         assert!(
@@ -307,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn each_generation_has_room_above_all_counters_of_the_last() {
+    fn a_new_authority_generation_can_take_over_after_a_thief_used_the_highest_counter() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
         let robbed = Promises::default()
             .meet_appointed(mandate(0), &[highest], false)
@@ -327,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_leave_room_above_them() {
+    fn a_start_counter_or_attempt_number_that_jumps_too_far_is_refused() {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
         let met = Promises::default().meet(&[a], false).unwrap();
         assert_eq!(met.meet(&[a, far], false).map(|p| p.met), Ok(Some(far)));

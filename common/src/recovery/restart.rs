@@ -1,17 +1,22 @@
-//! A chain that continues from a snapshot file, after all of its validators were lost.
+//! The restart of a chain from a snapshot file, after all of its validators were lost.
 //!
-//! Nobody is left who could state what the lost validators decided last. So the record of a restart rests on no
-//! statements: people answer for it, and it says for ever that blocks above its base may be missing. The old keys and
-//! volumes may still exist somewhere. These rules keep them from continuing the old chain beside the new one unnoticed:
+//! No survivor can state what the lost validators decided last. So a restart record has no
+//! statements: people take responsibility for it, and it permanently marks that blocks above its
+//! base may be lost.
 //!
-//! 1. Where the genesis names offline keys, enough of their holders approve the record ([`check_restart`]). So do the owners
-//!    of the seats, if they have any.
-//! 2. No member has the key or the volume of an earlier validator ([`old_validator`]): each vote counts on one side only.
-//! 3. A node whose chain has other blocks above the base does not follow. If holders of offline keys answer for the
-//!    record, the node stops, as after any conflict. Otherwise it refuses the record and shows the authority's key as
-//!    misbehaving: that key may be stolen, and alone it stops nobody.
-//! 4. Where the authority alone answers for the record, no node leaves a living chain for it: the record takes force by
-//!    an operator's command, or on a node that fetches the blocks of the new epoch and has decided none by votes.
+//! The old keys and volumes may still exist somewhere. These rules keep them from continuing the
+//! old chain unnoticed, beside the new one:
+//!
+//! 1. If the genesis names offline keys, enough of their holders must approve the record
+//!    ([`check_restart`]). So must the owners, if the seats have any.
+//! 2. No member has the key or the volume of an earlier validator ([`old_validator`]), so each vote
+//!    counts on only one of the two chains.
+//! 3. A node with other blocks above the base does not follow the record. If offline keys or owners
+//!    approved the record, the node stops, as after any conflict. Otherwise the node refuses the
+//!    record and reports the authority as misbehaving: a stolen key alone must stop no node.
+//! 4. If only the authority signed the record, no node leaves a live chain for it. The record then
+//!    takes effect by an operator's command, or on a node that fetches the blocks of the new epoch
+//!    and has decided none by votes.
 
 use super::{Ballot, Handover, RegistryStart, Sets, StartId};
 use crate::{
@@ -31,7 +36,7 @@ pub const RESTART_STEP: u64 = MAX_EPOCH_STEP / 16;
 /// Why the record of a restart is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestartFault {
-    /// The record hands over more than its base.
+    /// The handover has statements or adopts a block, although it may only name the base.
     #[error("a restart may hand over only its base block")]
     Handover,
     /// The genesis names offline keys, and too few of their holders approved the record.
@@ -43,13 +48,13 @@ pub enum RestartFault {
     /// A member was a validator before.
     #[error("{0} has the key or the volume of an earlier validator; a restart needs new ones")]
     OldValidator(NodeId),
-    /// This chain has blocks that the restart leaves out, or makes blocks now.
+    /// This chain has blocks that the restart leaves out, or is still producing blocks.
     #[error(
         "the chain was restarted elsewhere without this chain's newest blocks, or the authority key is compromised; compare \
          both chains, and stop one of them"
     )]
     ChainGoesOn,
-    /// The authority alone answers for the record.
+    /// Only the authority signed the record, without the approval of offline keys.
     #[error(
         "this restart takes effect only by an operator's command, or through the blocks of its epoch"
     )]
@@ -57,7 +62,7 @@ pub enum RestartFault {
 }
 
 impl RestartFault {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Handover => "restart_handover",
@@ -70,22 +75,23 @@ impl RestartFault {
     }
 }
 
-/// Returns the record by which `members` continue the chain above its last block, `base`, in place of the validators
-/// that `succeeded` names. It is not signed yet.
+/// Returns the unsigned record by which `members` replace the validators of `predecessor`, and
+/// continue the chain above the block `base`.
 pub fn restart_record(
-    succeeded: &ValidatorSet,
+    predecessor: &ValidatorSet,
     (base_height, base): (Height, Hash),
     members: Vec<Member>,
 ) -> EpochRecord {
-    // No registry opened a ballot.
+    // A handover needs a ballot, but no registry takes part in a restart. So the ballot is zero.
     let start = RegistryStart {
         counter: 0,
         id: StartId([0; 16]),
     };
+
     EpochRecord {
-        number: Epoch(succeeded.epoch().0 + RESTART_STEP),
+        number: Epoch(predecessor.epoch().0 + RESTART_STEP),
         kind: RecordKind::Restart,
-        succeeds: succeeded.record_hash(),
+        succeeds: predecessor.record_hash(),
         members,
         base_height,
         expiry_height: None,
@@ -99,8 +105,8 @@ pub fn restart_record(
     }
 }
 
-/// Checks that the record of a restart hands over its base alone, and that the holders of the offline keys approved it,
-/// where the genesis names such keys. The authority's signature is for the caller to check.
+/// Checks that the handover of a restart names only its base, and that the holders of the offline
+/// keys, if there are any, approved the record. The caller must check the authority's signature.
 ///
 /// # Errors
 /// The first fault found.
@@ -110,10 +116,11 @@ pub fn check_restart(
     signed: &SignedRecord,
 ) -> Result<(), RestartFault> {
     let record = &signed.record;
-    let names_base = |handover: &Handover| handover.statements.is_empty() && !handover.adopted;
-    if !record.handover.as_deref().is_some_and(names_base) {
+    let names_only_base = |handover: &Handover| handover.statements.is_empty() && !handover.adopted;
+    if !record.handover.as_deref().is_some_and(names_only_base) {
         return Err(RestartFault::Handover);
     }
+
     let hash = record.hash(chain);
     match authorities.approve(chain, &Decision::Record { hash }, &signed.approvals) {
         Some(false) => Err(RestartFault::NotApproved),
@@ -124,7 +131,8 @@ pub fn check_restart(
 /// Returns the first member that has the key or the volume of a validator of these sets.
 pub fn old_validator<'a>(members: &'a [Member], sets: &Sets) -> Option<&'a Member> {
     members.iter().find(|member| {
-        let mut old = sets.values().flat_map(|set| set.members());
-        old.any(|old| old.public_key == member.public_key || old.volume_id == member.volume_id)
+        sets.values()
+            .flat_map(|set| set.members())
+            .any(|old| old.public_key == member.public_key || old.volume_id == member.volume_id)
     })
 }

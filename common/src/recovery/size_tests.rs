@@ -124,13 +124,13 @@ fn fewest(n: usize) -> usize {
 }
 
 #[test]
-fn drafts_of_52_validators_always_fit_and_of_90_with_the_fewest_survivors() {
+fn the_draft_size_limit_allows_52_validators_if_all_report_and_90_with_fewest_survivors() {
     // As documented in docs/recovery.md.
     assert_eq!((most(|n| n), most(fewest)), (52, 90));
 }
 
 #[test]
-fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
+fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limits() {
     for seen in [None, Some(HASH)] {
         for n in [40, 52, 70, 90, MAX_MEMBERS] {
             let fits = |statements: &usize| draft(n, *statements, seen).size() <= MAX_DRAFT_BYTES;
@@ -188,7 +188,7 @@ fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
 }
 
 #[test]
-fn the_estimate_of_a_recovery_is_a_close_upper_bound() {
+fn the_size_estimate_of_a_recovery_directive_is_a_close_upper_bound() {
     use crate::registry_api::{Directive, SignedDirective};
     for n in [1, 4, 7, 21, 52] {
         let acknowledgement = Acknowledgement {

@@ -1,4 +1,7 @@
-//! The statement of a sealed validator.
+//! The statement in which a sealed validator reports its last block, its lock and its votes.
+//!
+//! A validator is *sealed* once it has durably promised not to vote again in an epoch. It reports
+//! only after that, so no later vote can make its statement outdated.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +25,8 @@ use crate::{
 pub struct StatedLock {
     /// A quorum's prevotes for the block; includes its height, epoch and round.
     pub proof: PolkaCertificate,
-    /// Number of the planned record that the block carries, as stated by the author; a node that stages the block
-    /// reads the number itself.
+    /// Number of the planned record that the block carries, if any. The proof does not cover this
+    /// number, so a node that stages the block compares it with the block.
     pub carries: Option<Epoch>,
 }
 
@@ -39,16 +42,17 @@ impl StatedLock {
     }
 }
 
-/// The state that a validator reports once it has sealed; in a dry run, the state that it would report.
+/// The state that a validator reports once it has sealed, that is, promised to stop voting. In a
+/// dry run, the state that it would report.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
 pub struct Statement {
     /// Author of the statement.
     pub author: PublicKey,
-    /// Data directory of the author.
+    /// ID of the author's data directory.
     pub volume: VolumeId,
-    /// The author is sealed in this epoch and all before it: its core takes no input there any more.
+    /// The author no longer votes in this epoch or in any earlier one.
     pub sealed: Epoch,
     /// The ballot that the author answers.
     pub ballot: Ballot,
@@ -56,15 +60,17 @@ pub struct Statement {
     pub head: Height,
     /// Hash of that block; of the genesis block at height 0.
     pub head_hash: Hash,
-    /// Proof that the block is final. `None` at height 0, and where a recovery record makes it final.
+    /// Proof that the last block is final. Absent at height 0, and if a recovery record made the
+    /// block final.
     pub certificate: Option<CommitCertificate>,
-    /// Epoch that governs the height above the head, by the author's chain.
+    /// The epoch that votes on the height above the head, according to the author's chain.
     pub governing: Epoch,
     /// The author's lock at the height above its head.
     pub lock: Option<StatedLock>,
     /// The last vote that the author signed, if its log still contains one.
     pub last_vote: Option<SignedVote>,
-    /// The highest vote that the author has seen of each other validator.
+    /// The highest vote that the author has seen from each other validator. These votes expose a
+    /// validator whose disk was rolled back.
     pub seen: Vec<SignedVote>,
 }
 
@@ -81,8 +87,10 @@ pub struct SignedStatement {
     pub seal_signature: Signature,
 }
 
-/// A validator's signed statement that it is sealed, without the rest of its statement. A node that holds a statement
-/// shows this note to the author, when the author asks after a restart what it promised.
+/// A validator's signed declaration that it is sealed, without the rest of its statement.
+///
+/// After a restart, a validator asks its peers what it has promised. A peer that holds the
+/// validator's statement answers with this note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct SealNote {
     /// The author is sealed in this epoch and all before it.
@@ -111,7 +119,7 @@ pub enum StatementError {
     /// The statement names an epoch that is not known here.
     #[error("it refers to unknown epoch {0}")]
     UnknownEpoch(Epoch),
-    /// Parts of the statement contradict each other, or are too many.
+    /// The statement contradicts itself, or lists too many votes or an invalid one.
     #[error("{0}")]
     Malformed(&'static str),
     /// The last block is not proven final.
@@ -138,48 +146,62 @@ impl Statement {
         }
     }
 
-    /// Checks everything except the author's signature. For a last block without a certificate, the caller must check
-    /// against the chain or the records: see [`super::judge()`].
+    /// Checks everything except the author's signature. A last block without a certificate is not
+    /// proven by this: the caller must check it against the chain or the records.
     ///
     /// # Errors
     /// The first fault found.
     pub fn check(&self, chain: &ChainRef, sets: &Sets) -> Result<(), StatementError> {
         use StatementError::{Certificate, Malformed, Proof, UnknownEpoch};
+
         if self.seen.len() > MAX_MEMBERS {
             return Err(Malformed("it lists more votes than there can be members"));
         }
-        let known = |epoch: Epoch| sets.get(&epoch).ok_or(UnknownEpoch(epoch));
-        known(self.governing)?;
+
+        let known_set = |epoch: Epoch| sets.get(&epoch).ok_or(UnknownEpoch(epoch));
+        known_set(self.governing)?;
+
         if let Some(certificate) = &self.certificate {
-            if (certificate.height, certificate.block) != (self.head, self.head_hash) {
+            if certificate.height != self.head || certificate.block != self.head_hash {
                 return Err(Malformed("the certificate is not for the last block"));
             }
-            let set = known(certificate.epoch)?;
+            let set = known_set(certificate.epoch)?;
             certificate.verify(chain, set).map_err(Certificate)?;
         }
+
         if let Some(lock) = &self.lock {
             if lock.proof.height != self.head.next() {
                 return Err(Malformed("the lock is not for the next height"));
             }
-            let set = known(lock.proof.epoch)?;
+            let set = known_set(lock.proof.epoch)?;
             lock.proof.verify(chain, set).map_err(Proof)?;
         }
-        let own = |vote: &SignedVote| vote.vote.validator == self.author;
-        if self.last_vote.as_ref().is_some_and(|vote| !own(vote)) {
+
+        self.check_votes(chain)
+    }
+
+    /// Checks that the statement lists at most one vote of each validator, all validly signed.
+    fn check_votes(&self, chain: &ChainRef) -> Result<(), StatementError> {
+        use StatementError::Malformed;
+
+        let is_by_author = |signed: &SignedVote| signed.vote.validator == self.author;
+        if self
+            .last_vote
+            .as_ref()
+            .is_some_and(|vote| !is_by_author(vote))
+        {
             return Err(Malformed("the last vote belongs to another validator"));
         }
+
         let mut voters = BTreeSet::new();
-        for vote in &self.seen {
-            if own(vote) || !voters.insert(vote.vote.validator) {
+        for signed in &self.seen {
+            if is_by_author(signed) || !voters.insert(signed.vote.validator) {
                 return Err(Malformed("it lists one validator's votes twice"));
             }
         }
-        if self
-            .last_vote
-            .iter()
-            .chain(&self.seen)
-            .any(|vote| !vote.verify(chain))
-        {
+
+        let mut all_votes = self.last_vote.iter().chain(&self.seen);
+        if all_votes.any(|vote| !vote.verify(chain)) {
             return Err(Malformed("it lists a vote without a valid signature"));
         }
         Ok(())
@@ -199,10 +221,11 @@ impl SignedStatement {
         if !self.seal_note().verify(chain, author) {
             return Err(StatementError::Signature(*author));
         }
+
         self.statement.check(chain, sets)
     }
 
-    /// Returns only the author's signed statement that it is sealed.
+    /// Returns the author's signed declaration that it is sealed.
     pub fn seal_note(&self) -> SealNote {
         SealNote {
             epoch: self.statement.sealed,

@@ -129,7 +129,7 @@ fn judged(statements: &[Statement], sets: &Sets) -> Result<Finding, Obstacle> {
 }
 
 #[test]
-fn the_condition_is_that_of_the_table() {
+fn required_survivors_match_the_documented_table_for_both_fault_models() {
     for (n, crash, byzantine) in [(3, 1, 1), (4, 2, 3), (5, 2, 3), (7, 3, 5), (10, 4, 7)] {
         let seeds: Vec<u8> = (1..=n).collect();
         let set = set(0, &seeds);
@@ -159,7 +159,7 @@ fn the_highest_lock_of_the_governing_epoch_is_adopted() {
 }
 
 #[test]
-fn what_does_not_count_is_not_counted() {
+fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
     let sets = sets(4);
     let too_few = |have| {
         Err(Obstacle::TooFew {
@@ -195,7 +195,7 @@ fn what_does_not_count_is_not_counted() {
 }
 
 #[test]
-fn votes_of_a_superseded_epoch_make_nobody_stale() {
+fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
     // Epoch 1 took force by a record with the base H. Member 2 voted above H in epoch 0, which it sealed then; after
     // a restart it knows only of its vote at H.
     let sets = sets(4);
@@ -231,7 +231,7 @@ fn votes_of_a_superseded_epoch_make_nobody_stale() {
 }
 
 #[test]
-fn a_planned_record_in_flight_needs_its_own_members() {
+fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too() {
     let sets = sets(4);
     let carrying = |seed, sealed| {
         let mut lock = lock(0, 0, A, &[1, 2, 3]);
@@ -266,7 +266,7 @@ fn a_planned_record_in_flight_needs_its_own_members() {
 }
 
 #[test]
-fn two_proofs_of_one_round_stop_everything() {
+fn conflicting_locks_of_one_round_or_conflicting_heads_prevent_a_recovery() {
     let lies = [
         statement(1, Some(lock(0, 3, A, &[1, 2, 3]))),
         statement(2, Some(lock(0, 3, B, &[1, 2, 3]))),
@@ -286,7 +286,7 @@ fn two_proofs_of_one_round_stop_everything() {
 }
 
 #[test]
-fn a_statement_must_hold() {
+fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     let sets = sets(4);
     let check =
         |statement: Statement, seed: u8| statement.sign(&CHAIN, &key(seed)).check(&CHAIN, &sets);
@@ -360,7 +360,7 @@ fn draft(seeds: &[u8], adopted: Option<StatedLock>) -> EpochRecord {
 }
 
 #[test]
-fn a_draft_follows_from_its_statements() {
+fn a_draft_is_accepted_only_if_it_matches_its_statements() {
     let check = |draft: &EpochRecord| check_draft(&CHAIN, draft, &sets(4));
     let voters = [1, 2, 3];
     let good = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &voters)));
@@ -405,7 +405,7 @@ fn a_draft_follows_from_its_statements() {
 }
 
 #[test]
-fn a_record_needs_a_quorum_of_the_new_and_enough_of_the_old() {
+fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators() {
     let old = set(0, &[1, 2, 3, 4]);
     let authority = key(100);
     let acknowledged = |seeds: &[u8], ballots: &[u64]| {

@@ -1,23 +1,25 @@
-//! Reasons why a node does not seal: the chain is alive as far as the node sees. Pure.
+//! The veto: a node refuses to seal while its chain may still be alive, because a seal cannot be
+//! undone.
 
 use std::time::Duration;
 
-/// Time after the start of a node in which it cannot know yet whether the chain is alive.
-const SETTLING: Duration = Duration::from_secs(10);
+/// Time after its start during which a node cannot know yet whether the chain is alive.
+const STARTUP_VETO_PERIOD: Duration = Duration::from_secs(10);
 
-/// A node's view of the liveness of its chain.
+/// What a node knows about the liveness of its chain.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight {
     /// Time since the start of the process.
     pub running: Duration,
-    /// Time since votes last decided a block in this process. Blocks from sync, replay or adoption do not count.
+    /// Time since votes last decided a block in this process. Blocks from sync, replay or adoption
+    /// do not count.
     pub decided: Option<Duration>,
     /// Time since this process last had heartbeats from a quorum that may vote.
     pub contact: Option<Duration>,
-    /// Time for which either prevents a seal; set by the genesis.
+    /// How long a decided block or a quorum's heartbeats prevent a seal. The genesis sets this.
     pub limit: Duration,
-    /// Members of the epoch that are not sealed and may vote, and that answered a ping within 5 s, this
-    /// node included.
+    /// Number of validators, including this node, that are not sealed, may vote, and have answered
+    /// a ping within 5 s.
     pub unsealed: usize,
     /// The epoch's quorum.
     pub quorum: usize,
@@ -59,13 +61,13 @@ pub enum Veto {
     /// The process started a moment ago.
     #[error(
         "this node started {:.1} s ago, less than {} s",
-        .0.as_secs_f64(), SETTLING.as_secs_f64()
+        .0.as_secs_f64(), STARTUP_VETO_PERIOD.as_secs_f64()
     )]
     Settling(Duration),
 }
 
 impl Veto {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Decided { .. } => "veto_decided",
@@ -77,18 +79,29 @@ impl Veto {
 }
 
 /// Returns why the node would not seal now, if there is a reason.
-pub fn veto(sight: &Sight) -> Option<Veto> {
-    let (limit, unsealed, quorum) = (sight.limit, sight.unsealed, sight.quorum);
-    if let Some(age) = sight.decided.filter(|age| *age < limit) {
+pub fn veto(inputs: &Sight) -> Option<Veto> {
+    let limit = inputs.limit;
+
+    if let Some(age) = inputs.decided
+        && age < limit
+    {
         return Some(Veto::Decided { age, limit });
     }
-    if unsealed >= quorum {
-        return Some(Veto::QuorumInReach { unsealed, quorum });
+
+    if inputs.unsealed >= inputs.quorum {
+        return Some(Veto::QuorumInReach {
+            unsealed: inputs.unsealed,
+            quorum: inputs.quorum,
+        });
     }
-    if let Some(age) = sight.contact.filter(|age| *age < limit) {
+
+    if let Some(age) = inputs.contact
+        && age < limit
+    {
         return Some(Veto::Contact { age, limit });
     }
-    (sight.running < SETTLING).then_some(Veto::Settling(sight.running))
+
+    (inputs.running < STARTUP_VETO_PERIOD).then_some(Veto::Settling(inputs.running))
 }
 
 #[cfg(test)]
@@ -96,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chain_that_is_alive_is_not_sealed() {
+    fn a_node_refuses_to_seal_while_the_chain_may_be_alive() {
         let dead = Sight {
             running: Duration::from_secs(60),
             decided: Some(Duration::from_secs(15)),

@@ -1,4 +1,8 @@
 //! Online backups: what `axolotl backup` exchanges with the registry, and the registry with a node.
+//!
+//! A *continuous backup* is written to an *archive*, a directory or bucket prefix, by the
+//! *archiver*. An archive can hold several *timelines*: branches of the chain, each named by its
+//! first epoch. To *disown* a timeline is to mark it in the archive so that restores skip it.
 
 use std::ops::RangeInclusive;
 
@@ -15,13 +19,14 @@ use crate::{
 
 /// Path on a node's JSON-RPC port at which it streams a snapshot.
 pub const SNAPSHOT_PATH: &str = "/snapshot";
-/// Path on that port at which it streams its blocks, from the height in the parameter `from` on.
+/// Path on a node's JSON-RPC port at which it streams its blocks, starting at the height in the
+/// parameter `from`.
 pub const BLOCKS_PATH: &str = "/blocks";
 /// Header with the [`SnapshotTicket`] as JSON.
 pub const SNAPSHOT_TICKET_HEADER: &str = "axolotl-ticket";
-/// Shares of one core that a backup may be limited to, percent.
+/// The valid CPU limits of a backup, in per cent of one core.
 pub const CPU_PERCENTS: RangeInclusive<u8> = 1..=100;
-/// The default share: a tenth of a machine with two cores.
+/// The default CPU limit of a backup: a tenth of a machine with two cores.
 pub const DEFAULT_CPU_PERCENT: u8 = 20;
 
 /// The authority's permission to read one snapshot or block stream from one node.
@@ -29,15 +34,16 @@ pub const DEFAULT_CPU_PERCENT: u8 = 20;
 pub struct SnapshotTicket {
     /// Hash of the genesis document.
     pub genesis: Hash,
-    /// Key of the node.
+    /// Key of the node that may be read.
     pub node: PublicKey,
-    /// Time of signing, milliseconds since 1970. A node accepts only recent tickets, and each time once.
+    /// Time of signing, in milliseconds since 1970. A node accepts only recent tickets, and only
+    /// one ticket with each timestamp.
     pub issued_ms: u64,
-    /// Whether the older blocks are included.
+    /// Whether the snapshot includes the older blocks as well as the state.
     pub blocks: bool,
-    /// Share of one core that the node may spend.
+    /// CPU time that the node may spend, in per cent of one core.
     pub cpu_percent: u8,
-    /// Appointment of the authority, unless that is the one in the genesis.
+    /// The appointment of the authority key that signed, unless the genesis names that key.
     pub appointment: Option<Box<Appointment>>,
     /// The authority's signature.
     pub signature: Signature,
@@ -51,18 +57,18 @@ impl SnapshotTicket {
     }
 }
 
-/// A node that can provide the chain, in `GET /backup/sources`.
+/// A node from which the chain can be backed up, in `GET /backup/sources`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSource {
-    /// Label.
+    /// Label of the node.
     pub node: NodeId,
-    /// Whether it has a seat.
+    /// Whether the node is a validator.
     pub is_validator: bool,
-    /// Lowest height from which on it holds every block; 1 for the whole chain.
+    /// The node holds every block from this height up to its head; 1 for the whole chain.
     pub oldest_block: Height,
 }
 
-/// `POST /backup/registry`.
+/// Body of `POST /backup/registry`, which returns an encrypted backup of the registry.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 pub struct RegistryBackupRequest {
     /// Password to use instead of BACKUP_PASSWORD_FILE; accepted on the control socket only.
@@ -73,31 +79,31 @@ pub struct RegistryBackupRequest {
 /// What a verified backup holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSummary {
-    /// Height of the block whose state it holds.
+    /// Height of the block whose state the backup holds.
     pub height: Height,
     /// Root of that state.
     pub state_root: Hash,
-    /// Whether it leaves out the older blocks.
+    /// Whether the backup leaves out the older blocks.
     pub state_only: bool,
-    /// The node that provided the chain.
+    /// The node from which the chain was read.
     pub source: NodeId,
-    /// Size of all its files.
+    /// Total size of the backup's files.
     pub bytes: u64,
 }
 
-/// `POST /backup/success`.
+/// Body of `POST /backup/success`, which reports a verified backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSuccess {
-    /// The backup.
+    /// What the backup holds.
     pub backup: BackupSummary,
-    /// Time since it was started, which is its age.
+    /// Time since the backup was started, which counts as its age.
     pub took_ms: u64,
 }
 
-/// `POST /backup/failure`.
+/// Body of `POST /backup/failure`, which reports that a backup failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupFailure {
-    /// Why it failed, for people.
+    /// Why the backup failed, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub cause: String,
 }
@@ -105,9 +111,9 @@ pub struct BackupFailure {
 /// The newest backup, in `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupStatus {
-    /// When it was started, RFC 3339.
+    /// When the backup was started, RFC 3339.
     pub time: String,
-    /// What it holds.
+    /// What the backup holds.
     #[serde(flatten)]
     pub summary: BackupSummary,
 }
@@ -115,18 +121,18 @@ pub struct BackupStatus {
 /// The newest block that a continuous backup can restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchivedBlock {
-    /// Its height.
+    /// Height of the block.
     pub height: Height,
-    /// Its timestamp, seconds since 1970.
+    /// Timestamp of the block, in seconds since 1970.
     pub timestamp: u64,
-    /// Whether it was the head of the node that provided it.
+    /// Whether the block was the head of the node from which it was read.
     pub at_head: bool,
 }
 
-/// `POST /backup/progress`.
+/// Body of `POST /backup/progress`: a report of the archiver, which writes the continuous backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveProgress {
-    /// Absent while nothing can be restored.
+    /// The newest block that can be restored. Absent while nothing can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived: Option<ArchivedBlock>,
     /// What fails at present, for people.
@@ -136,68 +142,74 @@ pub struct ArchiveProgress {
         deserialize_with = "crate::text::read_option"
     )]
     pub failure: Option<String>,
-    /// How far the archive reaches. Of the other fields, only `archive` and `growing_timeline` then
-    /// count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// How far the archive reaches, as the archiver found by reading it. If this is present, the
+    /// registry ignores all other fields except `archive` and `growing_timeline`.
+    #[serde(rename = "found", default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ArchiveEnd>,
-    /// The archive that holds `archived`. The registry remembers it.
+    /// The archive that the report is about. The registry remembers it once it holds `archived`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<KnownArchive>,
-    /// Set while archived blocks cannot be restored: the first of them, or 0 for all.
+    /// Present while archived blocks cannot be restored: the first such block, or 0 for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_from: Option<Height>,
-    /// Lowest height from which on the archive holds every block up to `archived`.
+    /// The archive holds every block from this height up to `archived`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_block: Option<Height>,
-    /// The last scrub.
+    /// Result of the last scrub, the periodic check of the archive for corruption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<VerifiedBlock>,
-    /// The chain's own timeline, while `archive` has it marked as disowned.
+    /// The chain's own timeline, if it is marked as disowned in `archive`, so that a restore would
+    /// skip its blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disowned_timeline: Option<Epoch>,
-    /// A timeline that the archiver refuses to disown, because it still grows.
+    /// A timeline that the archiver refuses to disown, because blocks are still being added to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growing_timeline: Option<Epoch>,
 }
 
-/// An archive that has worked for this chain, in `GET /backup/archives`.
+/// An archive to which this chain has been backed up successfully, in `GET /backup/archives`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KnownArchive {
-    /// Hash of its directory, or of its bucket and prefix.
+    /// Hash of the archive's directory, or of its bucket and prefix.
+    #[serde(rename = "place")]
     pub place: Hash,
-    /// Fingerprint of its encryption key.
+    /// Fingerprint of the archive's encryption key.
     pub key: Hash,
-    /// Whether it is that of BACKUP_URL.
+    /// Whether this is the archive at `BACKUP_URL`, whose archiver the registry runs.
     pub supervised: bool,
 }
 
 /// A block for which the archiver has read back everything that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifiedBlock {
-    /// Its height.
+    /// Height of the block.
     pub height: Height,
-    /// When that reading began, RFC 3339.
+    /// When the archiver began to read the data back, RFC 3339.
     #[serde(deserialize_with = "crate::text::read")]
     pub time: String,
 }
 
-/// The end of an archive.
+/// How far the chain in an archive reaches. The registry compares its nodes with this, to notice if
+/// their disks were rolled back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveEnd {
     /// The epoch with which the timeline of `certificate` begins.
     pub timeline: Epoch,
-    /// The last certificate up to the registry's epoch, or else the first after it; null if there is none.
+    /// The last commit certificate up to the registry's epoch, or else the first one after that
+    /// epoch; `null` if the archive has none.
     pub certificate: Option<CommitCertificate>,
-    /// The highest position in a decrypted object, on any timeline that is not disowned.
+    /// The highest position of the chain that the archiver has read from a decrypted object, on any
+    /// timeline that is not disowned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frontier: Option<Frontier>,
-    /// The validators at that position.
+    /// The validators at `frontier`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub validators: Vec<PublicKey>,
-    /// Their certificate of that block, if they have decided it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The commit certificate of the block at `frontier`, if `validators` decided that block.
+    #[serde(rename = "last", default, skip_serializing_if = "Option::is_none")]
     pub last: Option<CommitCertificate>,
-    /// A height at which the nodes have another block. `certificate` then proves the archived one, if votes decided it.
+    /// A height at which the nodes have a different block than the archive. `certificate` then
+    /// proves the archived block, if votes decided it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Height>,
 }
@@ -205,22 +217,26 @@ pub struct ArchiveEnd {
 /// Answer to `POST /backup/progress`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveReceipt {
-    /// Changes when `POST /backup/registry` holds something new that a restore needs.
+    /// Changes whenever the registry's own backup (`POST /backup/registry`) would contain something
+    /// new that a restore needs.
     pub revision: Hash,
-    /// Whether an archive is ahead of this site's validators, so that the archiver must not write.
+    /// Whether an archive is ahead of this site's validators. The site then runs on an old copy of
+    /// the chain, and the archiver must not write.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_copy: bool,
-    /// A timeline that the archiver is to mark as disowned.
+    /// A timeline that the archiver is to mark as disowned, so that restores skip it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disown: Option<Epoch>,
 }
 
-/// `POST /backup/disown`.
+/// Body of `POST /backup/disown`, which gives up a timeline in the archive, so that restores skip
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DisownRequest {
-    /// The timeline in the archive that is later than this chain's.
+    /// The timeline to give up. It must be later than this chain's own timeline.
     pub timeline: Epoch,
-    /// Approvals of a loss in the epoch in force, where the chain has offline keys or owners.
+    /// Approvals of data loss in the epoch in force. Needed if the chain has offline keys or
+    /// owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Approval>,
 }
@@ -230,16 +246,18 @@ pub struct DisownRequest {
 pub struct ArchiveStatus {
     /// The newest block that can be restored; null until the archiver reports one.
     pub height: Option<Height>,
-    /// Lowest height from which on a restore brings back every block. A new archive fills in older ones after its first base snapshot.
-    /// Absent if the archiver's release is before 0.6.
+    /// A restore brings back every block from this height on. A new archive fills in older blocks
+    /// after its first base snapshot. Absent if the archiver's release is older than 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_block: Option<Height>,
     /// Time since the archive was last known to hold every block.
     pub lag_seconds: u64,
-    /// The last scrub; absent before the first, and after a loss.
+    /// Result of the last scrub, the periodic check of the archive for corruption. Absent before
+    /// the first scrub, and after archived data was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<VerifiedBlock>,
-    /// The timeline that the last `POST /backup/disown` did not give up, because it still grew.
+    /// The timeline that the last `POST /backup/disown` did not give up, because blocks were still
+    /// being added to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growing_timeline: Option<Epoch>,
     /// What fails at present, for people.

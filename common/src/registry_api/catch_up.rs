@@ -1,4 +1,4 @@
-//! How far a node is that fetches from its peers.
+//! The progress of a node that fetches state or blocks from its peers.
 
 use std::fmt;
 
@@ -7,36 +7,37 @@ use utoipa::ToSchema;
 
 use crate::{ids::Height, origin::Origin};
 
-/// What a node fetches from its peers, in the order of the steps. Times left are estimates in seconds, from the pace so far.
+/// What a node is fetching from its peers. The steps are listed in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum CatchUp {
-    /// The state of a peer, instead of every block.
+    /// State sync: the node copies the state of a peer instead of executing every block.
     State {
-        /// Accounts that have arrived.
+        /// Number of accounts that have arrived.
         accounts: u64,
-        /// Share of the state that is there, per cent.
+        /// Share of the state that has arrived, in per cent.
         percent: u8,
-        /// Time left.
+        /// Seconds left, estimated from the rate so far.
         left_s: Option<u64>,
     },
-    /// Blocks up to the heads of the peers; then the node votes, if it is to.
+    /// Block sync: the node fetches blocks up to the heads of its peers. A validator votes only
+    /// after this step.
     Blocks {
         /// Height of the node's head.
         height: Height,
-        /// Highest head of the peers.
+        /// Height of the highest head among the peers.
         target: Height,
-        /// Time left.
+        /// Seconds left, estimated from the rate so far.
         left_s: Option<u64>,
     },
-    /// The older blocks, below those that it holds.
+    /// Backfill: the node fetches the blocks that are older than those that it holds.
     History {
-        /// Lowest block that it holds.
+        /// The lowest block that the node holds.
         oldest: Height,
         /// Height of the genesis block; absent if 0.
         #[serde(default, skip_serializing_if = "Origin::is_zero")]
         origin: Origin,
-        /// Time left.
+        /// Seconds left, estimated from the rate so far.
         left_s: Option<u64>,
     },
 }
@@ -65,14 +66,12 @@ impl fmt::Display for CatchUp {
                 origin,
                 left_s,
             } => {
-                write!(
-                    f,
-                    "backfilling older blocks: {} left",
-                    origin.blocks_up_to(*oldest).saturating_sub(1)
-                )?;
+                let blocks_left = origin.blocks_up_to(*oldest).saturating_sub(1);
+                write!(f, "backfilling older blocks: {blocks_left} left")?;
                 left_s
             }
         };
+
         match left_s {
             Some(left) if *left >= 120 => write!(f, ", about {} min", left / 60),
             Some(left) => write!(f, ", about {left} s"),

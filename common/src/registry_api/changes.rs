@@ -1,4 +1,4 @@
-//! Changes of the validators that wait, as a node reports them.
+//! A node's description of the epoch records that wait to be included in a block.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,23 +16,23 @@ use crate::{
     quorum::QuorumRule,
 };
 
-/// A seat of a record with owners.
+/// One seat in the epoch record of a chain with owners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SeatReport {
-    /// Its owner.
+    /// Owner of the seat.
     pub owner: OwnerName,
-    /// Label of its member, which the authority chooses.
+    /// Label of the validator in the seat. The registry chooses labels, not the owner.
     pub node_id: NodeId,
-    /// Key of its member.
+    /// Key of the validator in the seat.
     pub public_key: PublicKey,
 }
 
-/// A planned record that waits for a block.
+/// A planned epoch record that waits to be included in a block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChangeReport {
-    /// The epoch that it begins.
+    /// The epoch that the record begins.
     pub epoch: Epoch,
-    /// Hash of the record: what approvals are about.
+    /// Hash of the record, to which approvals refer.
     pub record: Hash,
     /// Nodes that gain a seat.
     pub gains: Vec<NodeId>,
@@ -50,24 +50,25 @@ pub struct ChangeReport {
     /// Whether the record gives the chain its first owners.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub first_owners: bool,
-    /// The owners who decide about the record; absent if it needs no approval of owners.
+    /// The owners whose approvals count for the record; absent if it needs no approval of owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deciders: Vec<Share>,
     /// What the record changes about the parameters of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<ParamsChange>,
-    /// Number of approvals that the node holds.
+    /// Number of approvals of the record that the node holds.
     pub approvals: usize,
     /// Why the node does not vote for the change yet; absent once it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Notice>,
-    /// The record itself; only in the answer to `axolotl_status` with the parameter `true`.
+    /// The record itself, with what is needed to review it offline. Present only in the answer to
+    /// `axolotl_status` with the parameter `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub review: Option<Box<Review>>,
 }
 
-/// All that an approver needs to judge a record and compute its hash, also offline.
+/// Everything that an approver needs to judge a record and compute its hash, even offline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Review {
     /// Chain id.
@@ -76,9 +77,9 @@ pub struct Review {
     pub genesis_hash: Hash,
     /// The record, with its approvals so far.
     pub signed: SignedRecord,
-    /// The record that it succeeds.
+    /// The record that `signed` is to succeed.
     pub predecessor: EpochRecord,
-    /// The parameters before it.
+    /// The chain parameters before the record takes effect.
     pub params: ParamsSchedule,
     /// The chain's quorum rule.
     pub quorum_rule: QuorumRule,
@@ -89,47 +90,61 @@ pub struct Review {
 }
 
 impl ChangeReport {
-    /// Describes a record that is to succeed the epoch of these validators.
+    /// Describes the record `signed`, which is to succeed the epoch of `validators`.
     pub fn new(
         signed: &SignedRecord,
         hash: Hash,
         validators: &ValidatorSet,
         waits_for: Option<Notice>,
     ) -> Self {
-        let (old, new) = (validators.members(), &signed.record.members[..]);
-        let without = |members: &[Member], others: &[Member]| {
-            let is_new = |member: &&Member| !others.contains(member);
-            let members = members.iter().filter(is_new);
-            members.map(|member| member.node_id.clone()).collect()
-        };
-        let shares = |owners: Option<&Ownership>| owners.map(Ownership::shares).unwrap_or_default();
-        let seats = signed
-            .record
+        let record = &signed.record;
+        let old_members = validators.members();
+        let new_members = &record.members[..];
+
+        // A record with owners lists its seats in the order of its members.
+        let seats = record
             .ownership
             .iter()
-            .flat_map(|owned| &owned.seats);
-        let seats = seats.zip(new).map(|(seat, member)| SeatReport {
-            owner: seat.owner.clone(),
-            node_id: member.node_id.clone(),
-            public_key: member.public_key,
-        });
+            .flat_map(|ownership| &ownership.seats)
+            .zip(new_members)
+            .map(|(seat, member)| SeatReport {
+                owner: seat.owner.clone(),
+                node_id: member.node_id.clone(),
+                public_key: member.public_key,
+            });
+
+        let fork = match record.kind {
+            RecordKind::Fork(change) => Some(change),
+            _ => None,
+        };
+
         Self {
-            epoch: signed.record.number,
+            epoch: record.number,
             record: hash,
-            gains: without(new, old),
-            loses: without(old, new),
-            fork: match signed.record.kind {
-                RecordKind::Fork(change) => Some(change),
-                _ => None,
-            },
-            owners: shares(signed.record.ownership.as_deref()),
+            gains: labels_missing_from(new_members, old_members),
+            loses: labels_missing_from(old_members, new_members),
+            fork,
+            owners: shares_of(record.ownership.as_deref()),
             seats: seats.collect(),
-            first_owners: signed.record.ownership.is_some() && validators.ownership().is_none(),
-            deciders: shares(deciders(validators, &signed.record)),
-            params: signed.record.kind.params().cloned(),
+            first_owners: record.ownership.is_some() && validators.ownership().is_none(),
+            deciders: shares_of(deciders(validators, record)),
+            params: record.kind.params().cloned(),
             approvals: signed.approvals.len(),
             waits_for,
             review: None,
         }
     }
+}
+
+/// Returns the labels of those `members` that are not among `others`.
+fn labels_missing_from(members: &[Member], others: &[Member]) -> Vec<NodeId> {
+    members
+        .iter()
+        .filter(|member| !others.contains(member))
+        .map(|member| member.node_id.clone())
+        .collect()
+}
+
+fn shares_of(ownership: Option<&Ownership>) -> Vec<Share> {
+    ownership.map(Ownership::shares).unwrap_or_default()
 }

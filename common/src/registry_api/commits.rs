@@ -3,13 +3,14 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The blocks that a node commits, as clients experience them.
+/// The throughput and the delays that clients experience, as one node measures them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CommitReport {
-    /// Transactions in the blocks that this process has committed.
+    /// Total number of transactions in the blocks that this process has committed.
     pub transactions: u64,
-    /// Longest time without a new block while transactions were pending, since the previous heartbeat, milliseconds. A wait that
-    /// continues counts from its beginning. Absent if no transaction was pending.
+    /// Longest time without a new block while transactions were pending, since the previous
+    /// heartbeat. A wait that began before that heartbeat counts from its beginning. Absent if no
+    /// transaction was pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_wait_ms: Option<u32>,
 }

@@ -1,4 +1,4 @@
-//! Conditions in `GET /status`: what is wrong, and who must know.
+//! Conditions in `GET /status`: what is wrong, and how urgent it is.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -7,11 +7,11 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::NodeId;
 
-/// How much a person is needed.
+/// How urgently a condition needs an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Good to know.
+    /// Needs no action.
     Info,
     /// The network heals by itself, or one more failure would do harm.
     Warning,
@@ -30,26 +30,26 @@ impl Severity {
     }
 }
 
-/// A form of `axolotl status --check`. The strict one includes the other.
+/// Strictness of `axolotl status --check`. The strict check includes the ordinary one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum CheckLevel {
-    /// The chain serves clients, and heals.
+    /// Passes if the chain serves clients and healing works.
     Check,
-    /// It is also ready for the next failure.
+    /// Passes if the chain is also ready for the next failure.
     Strict,
 }
 
 /// Something that is wrong now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HealthCondition {
-    /// Stable name for programs.
+    /// Stable code of the condition, for programs.
     #[serde(deserialize_with = "crate::text::read")]
     pub code: String,
-    /// The same as text, for people.
+    /// The condition as text, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
-    /// Data of the code.
+    /// Details of `code`, for programs.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -57,23 +57,24 @@ pub struct HealthCondition {
     )]
     #[schema(value_type = Option<Object>)]
     pub data: Option<Value>,
-    /// The node that it concerns, if it is raised for each node.
+    /// The node that is affected, if the condition is raised separately for each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// It is `info`, whatever the code, while the registry is mending it or another condition names its cause.
+    /// How urgent the condition is. Regardless of the code, the severity is `info` while the
+    /// registry is repairing the fault, or while another condition names its cause.
     pub severity: Severity,
-    /// How long it must last before it alerts. Checks fail at once.
+    /// How many seconds the condition must last before it raises an alert. Checks fail at once.
     pub delay_s: u64,
-    /// The weakest check that it fails.
+    /// The least strict check that fails because of the condition. Absent if no check fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fails: Option<CheckLevel>,
-    /// Its Prometheus alert, and its section of docs/runbooks.md.
+    /// Name of the condition's Prometheus alert, and of its section in docs/runbooks.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alert: Option<String>,
 }
 
 impl HealthCondition {
-    /// Returns its code, text and data.
+    /// Returns the condition's code, text and data.
     pub fn notice(&self) -> Notice {
         Notice {
             code: self.code.clone(),
@@ -82,12 +83,13 @@ impl HealthCondition {
         }
     }
 
-    /// Whether it fails this check.
+    /// Returns whether the condition makes `check` fail.
     pub fn fails(&self, check: CheckLevel) -> bool {
         self.fails.is_some_and(|weakest| weakest <= check)
     }
 
-    /// Keeps it from alerting, if `is_explained`. It still fails its check.
+    /// Lowers the severity to `Info` if `is_explained`, so that the condition raises no alert. The
+    /// condition still fails its check.
     #[must_use]
     pub fn quiet_if(mut self, is_explained: bool) -> Self {
         if is_explained {

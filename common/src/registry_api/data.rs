@@ -6,13 +6,13 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::ids::NodeId;
 
-/// Data of one removed node.
+/// The data of a removed node, which the registry keeps for a while.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeptDataStatus {
     /// Label under which the node ran.
     pub node: NodeId,
     /// The data is kept at least until this time, RFC 3339.
     pub until: String,
-    /// Why the data is not removed now.
+    /// Why the registry does not delete the data now.
     pub held_by: Option<Notice>,
 }

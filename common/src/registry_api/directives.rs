@@ -1,4 +1,7 @@
-//! Directives of the registry to its nodes, and their results.
+//! Directives, the signed instructions that the registry sends to a node, and the node's answers.
+//!
+//! Several directives are steps of a [recovery](crate::recovery), which replaces the validators
+//! after the quorum is lost.
 
 use std::fmt;
 
@@ -16,89 +19,102 @@ use crate::{
     short_form::{Signable, Subject},
 };
 
-/// A directive of the registry to a node, on the node's control stream.
+/// An instruction from the registry to a node, sent on the node's control stream.
 #[derive(
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Directive {
-    /// The nodes that may be admitted, with their addresses (`…/p2p/…`). The list is complete and replaces the
-    /// previous one; it is sent when a stream is opened and whenever it changes.
+    /// The nodes that may be admitted as peers, with their addresses (`…/p2p/…`). The list is
+    /// complete and replaces the previous one. It is sent when a stream is opened and whenever it
+    /// changes.
     Peers {
         /// Every registered node, at most [`MAX_LISTED_PEERS`].
         peers: Vec<PeerEntry>,
     },
-    /// Report the record that succeeded this epoch on the node's chain: the registry's store lacks it.
+    /// Report the record that succeeded an epoch on the node's chain, because the registry's store
+    /// lacks that record.
     Successor {
-        /// The epoch.
+        /// The epoch whose successor is requested.
         epoch: Epoch,
     },
-    /// Shut down for good: the registry will not start it again.
+    /// Shut down permanently. The registry will not start the node again.
     Stop {
         /// Reason for the shutdown.
         reason: StopReason,
     },
-    /// A planned record, to be carried in one of the next blocks.
+    /// Include a planned epoch record in one of the next blocks.
     EpochRecord {
-        /// The record, signed.
+        /// The signed record.
         record: SignedRecord,
     },
-    /// Send a heartbeat now: the registry checks whether a quorum is alive.
+    /// Send a heartbeat now, because the registry is checking whether a quorum is alive.
     Probe,
-    /// Introduction of this start of the registry; the first directive on every stream. A node that has met a start
-    /// which is not in the list accepts no directive of this registry, except addresses in [`Directive::Peers`] of
-    /// nodes that it already admits.
+    /// Introduces the current start of the registry. This is the first directive on every stream.
+    ///
+    /// If the node has met a start that is not in the list, the registry's store is outdated or
+    /// belongs to a second registry. The node then accepts none of its directives, except that it
+    /// takes the addresses of already admitted nodes from [`Directive::Peers`].
     Meet {
-        /// All starts of the store, oldest first; the last one is the current one.
+        /// Every start of a registry on this store, oldest first. The last is the current one.
         starts: Vec<RegistryStart>,
-        /// An operator requested a take-over: the node forgets the starts that it has met, and accepts this one.
+        /// Whether an operator requested a takeover. The node then forgets the starts that it has
+        /// met, and accepts this one.
         #[serde(default)]
         take_over: bool,
     },
-    /// Report the statement that the node would make if it were sealed. The node promises nothing.
+    /// Report the statement that the node would make if it were sealed. This binds the node to
+    /// nothing.
     SealPreview {
-        /// Ballot of the attempt.
+        /// Ballot of the recovery attempt.
         ballot: Ballot,
         /// All epochs up to this one are to be sealed.
         epoch: Epoch,
     },
-    /// Seal every epoch up to this one, durably, and report the node's state. A seal cannot be undone.
+    /// Durably stop voting in every epoch up to `epoch`, and report the node's state in a signed
+    /// statement. A seal cannot be undone.
     Seal {
-        /// Ballot of the attempt; the node accepts no directive of a lower ballot any more.
+        /// Ballot of the recovery attempt. From now on the node refuses directives of lower
+        /// ballots.
         ballot: Ballot,
         /// All epochs up to this one are sealed.
         epoch: Epoch,
-        /// An operator accepted a loss ([`RecordKind::Forced`](crate::membership::RecordKind)): the chain may have to
-        /// continue without a quorum's knowledge.
+        /// Whether an operator accepted data loss
+        /// ([`RecordKind::Forced`](crate::membership::RecordKind)). The chain may then continue
+        /// with too few survivors to know every final block.
         #[serde(default)]
         forced: bool,
     },
-    /// Execute the adopted block, store it durably with the draft, and acknowledge.
+    /// Execute the block that the recovery adopts, store it durably together with the draft, and
+    /// acknowledge the draft.
     Stage {
-        /// Ballot of the attempt.
+        /// Ballot of the recovery attempt.
         ballot: Ballot,
-        /// The record, without acknowledgements and the authority's signature.
+        /// The recovery record, still without acknowledgements and the authority's signature.
         draft: Box<EpochRecord>,
-        /// Nodes that hold the adopted block.
+        /// Nodes from which the adopted block can be fetched.
         holders: Vec<PublicKey>,
     },
-    /// Become a full copy: promise durably to keep every block, and fetch those that are missing. No directive undoes this.
+    /// Become a full copy: promise durably to keep every block, and fetch the missing blocks. No
+    /// directive undoes this.
     KeepHistory,
-    /// Prune blocks to meet the size budget, once. A full copy ignores this.
+    /// Prune blocks once, to meet the size budget. A full copy ignores this directive.
     Prune {
-        /// Blocks at and above this height stay.
+        /// Only blocks below this height may be pruned.
         below: Height,
-        /// Full copies that hold all blocks below it. The node prunes only while it is connected to each of them.
+        /// Full copies that hold all blocks below that height. The node prunes only while it is
+        /// connected to each of them.
         copies: Vec<PublicKey>,
     },
-    /// Refuse these peers, whatever else admits them, unless they are validators. The list replaces the previous one.
+    /// Refuse these peers even if they are otherwise admitted, unless they are validators. The list
+    /// replaces the previous one.
     Bar {
-        /// Their keys, at most [`MAX_LISTED_PEERS`].
+        /// Keys of the peers, at most [`MAX_LISTED_PEERS`].
         keys: Vec<PublicKey>,
     },
 }
 
-/// Why a node must shut down for good.
+/// Why a node must shut down permanently.
 #[derive(
     Clone,
     Copy,
@@ -136,29 +152,32 @@ pub struct PeerEntry {
     pub multiaddrs: Vec<String>,
 }
 
-/// Most entries of [`Directive::Peers`]: as many nodes as a registry keeps on record, and as many peers as a node
-/// admits. A node ignores further entries.
+/// Limit on the entries of [`Directive::Peers`]. It is also the number of nodes that a registry
+/// keeps on record, and of peers that a node admits. A node ignores further entries.
 pub const MAX_LISTED_PEERS: usize = 1_024;
-/// Most addresses of one [`PeerEntry`]: as many as a registration may name. A node ignores further addresses.
+/// Limit on the addresses of one [`PeerEntry`], the same as for a registration. A node ignores
+/// further addresses.
 pub const MAX_PEER_ADDRESSES: usize = 8;
-/// Longest address of a [`PeerEntry`], bytes: 256 of a registration and 57 of `/p2p/…`, rounded up. A node ignores
-/// longer addresses.
+/// Size limit of an address in a [`PeerEntry`]: 256 bytes for the registered address and 57 for
+/// `/p2p/…`, rounded up. A node ignores longer addresses.
 pub const MAX_PEER_ADDRESS_BYTES: usize = 320;
-/// Longest signed directive with a list of peers, bytes of JSON: all entries and addresses at their bounds, quoted,
-/// and 128 bytes for the rest of each entry.
+/// Size limit of a signed [`Directive::Peers`] in JSON. Each address takes 3 more bytes for its
+/// quotes and comma, the rest of an entry 128 bytes, and the rest of the directive 4 KiB.
 pub const MAX_PEERS_DIRECTIVE_BYTES: usize =
     MAX_LISTED_PEERS * (MAX_PEER_ADDRESSES * (MAX_PEER_ADDRESS_BYTES + 3) + 128) + (4 << 10);
 
-/// Most bytes of [`SignedDirective::owner_changes`] in borsh, of which JSON takes up to four times as many: some hundred changes of
-/// a small consortium.
+/// Size limit of [`SignedDirective::owner_changes`] in borsh: enough for a few hundred changes of a
+/// small consortium. JSON takes up to four times as many bytes.
 pub const MAX_OWNER_CHANGES_BYTES: usize = 320 << 10;
-/// Highest number that a node may report for its last directive: so far below overflow that no registry reaches it
-/// from there.
+/// The highest number that a node may report for its last directive. The registry continues to
+/// count from the reported number, and this limit keeps that count far from overflow.
 pub const MAX_DIRECTIVE_NUMBER: u64 = 1 << 62;
 
-/// Returns path and query with which a node opens its control stream. `after` is the number of the last directive
-/// that the node accepted: the registry's copy of the store may be older, and directives with lower numbers would be
-/// ignored. The signature includes the query.
+/// Returns the path and query with which a node opens its control stream. The request's signature
+/// covers both.
+///
+/// `after` is the number of the last directive that the node accepted. The registry needs it
+/// because its store may be an older copy, and the node would ignore directives with lower numbers.
 pub fn control_path(after: u64) -> String {
     format!("/control?after={after}")
 }
@@ -168,24 +187,26 @@ pub fn control_path(after: u64) -> String {
 pub struct SignedDirective {
     /// Chain id; 0 before the genesis is formed.
     pub chain_id: u64,
-    /// Addressee.
+    /// Key of the node to which the directive is addressed.
     pub to: PublicKey,
-    /// Durable and increasing; a node accepts only numbers above that of the last directive.
+    /// Sequence number, which also grows across restarts. A node accepts a directive only if its
+    /// number is above that of the last one.
     pub number: u64,
     /// The directive.
     pub directive: Directive,
     /// The authority's signature.
     pub signature: Signature,
-    /// The appointment of the authority that signed, unless that is the one in the genesis.
+    /// The appointment of the authority key that signed, unless the genesis names that key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointment: Option<Box<Appointment>>,
-    /// With a list of peers: the changes of the owners that a syncing node needs to verify the appointment.
+    /// Sent with a list of peers: the records that changed the owners, which a syncing node needs
+    /// to verify the appointment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owner_changes: Vec<SignedRecord>,
 }
 
 impl SignedDirective {
-    /// Returns what the authority signs, in either form.
+    /// Returns what the authority signs, in its long or its [short form](crate::short_form).
     pub fn signable(&self) -> Signable {
         Signable {
             subject: Subject::Directive(self.chain_id),
@@ -194,8 +215,10 @@ impl SignedDirective {
         }
     }
 
-    /// Returns a message of this size with which a signer is tested. No directive has its kind, so its signature is of no use.
+    /// Returns a message of at least `size` bytes, to test whether an external signer accepts
+    /// messages of that size. Its kind is that of no directive, so its signature cannot be misused.
     pub fn probe_bytes(size: usize) -> Vec<u8> {
+        // The chain id, addressee, number and enum tag, as in `sign_bytes`.
         let header = (0_u64, PublicKey([0; 32]), 0_u64, u8::MAX);
         let mut bytes = sign_bytes(domain::DIRECTIVE, &header);
         bytes.resize(size.max(bytes.len()), 0);
@@ -221,7 +244,7 @@ impl SignedDirective {
         }
     }
 
-    /// Signs a directive.
+    /// Creates a directive and signs it with the authority key.
     pub fn new(
         authority: &KeyPair,
         chain_id: u64,
@@ -242,52 +265,57 @@ impl SignedDirective {
     }
 }
 
-/// `POST /control/answers`, signed by the node's key: the result of a directive.
+/// Body of `POST /control/answers`: the result of a directive. The node signs the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ControlAnswer {
-    /// Label; must be the label of the signing key.
+    /// Label of the node. It must belong to the key that signed the request.
     pub node_id: NodeId,
-    /// Number of the directive.
+    /// Number of the directive that is answered.
     pub number: u64,
     /// Why the directive was not carried out; absent when it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Notice>,
-    /// State of the node in a recovery, where the directive was about one.
+    /// The node's state in the recovery, if the directive was part of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Box<RecoveryAnswer>>,
 }
 
-/// State of a node in a recovery: the facts that a registry may lack, and the answer to the directive.
+/// A node's state in a recovery, which the registry's store may lack, and the node's answer to the
+/// directive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryAnswer {
-    /// The newest start of a registry that the node has met.
+    /// The newest start of a registry that was introduced to the node by [`Directive::Meet`].
+    #[serde(rename = "met")]
     pub met: Option<RegistryStart>,
-    /// Generation of the authority under which the node met that start.
+    /// Generation of the authority key under which the node met that start.
     #[serde(default)]
     pub generation: u64,
     /// The highest ballot that the node has answered.
     pub promised: Option<Ballot>,
-    /// The node is sealed in all epochs up to this one.
+    /// The node has irreversibly stopped voting in this epoch and all earlier ones.
     pub sealed: Option<Epoch>,
     /// The staged draft, with the ballot of the directive under which the node staged it.
     pub staged: Option<StagedDraft>,
-    /// The record of the newest epoch that the node knows, when that epoch is newer than the directive's.
+    /// The record of the newest epoch that the node knows, if that epoch is newer than the one in
+    /// the directive.
     pub record: Option<Box<SignedRecord>>,
-    /// Answer to [`Directive::Successor`].
+    /// Answer to [`Directive::Successor`]: the requested record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::SealPreview`]: the statement that the node would make.
+    #[serde(rename = "survey")]
     pub survey: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
     pub statement: Option<Box<SignedStatement>>,
-    /// With `survey` or `statement`: the planned record in the block that the node is locked on.
+    /// Sent with `survey` or `statement`: the planned record in the block that the node is locked
+    /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locked: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Stage`]: the node has staged the draft.
     pub acknowledgement: Option<Acknowledgement>,
 }
 
-/// A draft that a node has staged.
+/// The draft of a recovery record that a node has stored durably.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StagedDraft {
     /// The ballot under which the node staged the draft.
@@ -301,7 +329,7 @@ pub struct StagedDraft {
 pub struct SealPreview {
     /// The answer to [`Directive::Seal`], unsigned.
     pub statement: Statement,
-    /// Why the node would not seal now: the chain is alive as far as the node sees.
+    /// Why the node would refuse to seal now: as far as it can see, the chain is still alive.
     pub veto: Option<Notice>,
 }
 

@@ -1,4 +1,4 @@
-//! The report of a node that sees no blocks.
+//! A node's report that consensus has stalled.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -8,24 +8,25 @@ use crate::{
     ids::{Epoch, Height, NodeId, Round},
 };
 
-/// `POST /consensus-failure`: a node saw no commit although there is work.
+/// Body of `POST /consensus-failure`: a node reports that no block is committed although one is
+/// due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConsensusFailure {
-    /// Label of the reporter; absent when an operator requests a probe.
+    /// Label of the reporting node; absent when an operator asks the registry to check the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<NodeId>,
-    /// Observation of the reporter, for people. Programs read the other fields.
+    /// What the node observed, for people. Programs read the other fields.
     pub reason: String,
-    /// Epoch.
+    /// The node's current epoch.
     #[serde(default)]
     pub epoch: Epoch,
-    /// Height that is not decided.
+    /// The height that consensus fails to decide.
     #[serde(default)]
     pub height: Height,
-    /// Round reached.
+    /// The round that the node has reached at that height.
     #[serde(default)]
     pub round: Round,
-    /// Age of the last commit.
+    /// Time since the node's last commit.
     #[serde(default)]
     pub last_commit_age_ms: u64,
     /// Keys of peers that answered a ping within 5 s.

@@ -1,7 +1,8 @@
-//! `POST /frontier`: the [frontier](crate::frontier) for a validator whose other calls are refused.
+//! `POST /frontier`: shows the [frontier](crate::frontier) to a validator whose other calls are
+//! refused, so that the validator still learns if its disk was rolled back.
 //!
-//! The proofs have a call of their own because they would not fit a refusal: a node reads 64 KiB of
-//! a problem document, and none of a 503 when it has another replica to try.
+//! The proofs need a call of their own because a refusal cannot carry them. A node reads only
+//! 64 KiB of a problem document, and skips the body of a 503 if it has another replica to try.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -9,32 +10,37 @@ use utoipa::ToSchema;
 use super::RefusalProof;
 use crate::{CommitCertificate, Epoch, FrontierProofs, ProcessId};
 
-/// `POST /frontier`.
+/// Body of `POST /frontier`, with which a validator asks how far the chain has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FrontierRequest {
-    /// Epoch that governs the node's next block.
+    /// Epoch of the node's next block.
     pub epoch: Epoch,
-    /// The process, while it is starting: only then can it be held.
+    /// ID of the node's process. Sent only while the node is starting, because a `hold` applies
+    /// only then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<ProcessId>,
 }
 
-/// Answer to `POST /frontier`: the evidence of an accepted registration or heartbeat, and no more.
+/// Answer to `POST /frontier`: the evidence of the chain's progress that the answer to an accepted
+/// registration or heartbeat would contain, and nothing else.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FrontierResponse {
-    /// Proofs for the epochs in which the node had a seat, from its own on.
+    /// Proofs of how far the chain came in the epochs in which the node had a seat, starting with
+    /// the node's current epoch.
     #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
     pub proofs: FrontierProofs,
-    /// The highest certificate that the registry knows, if the node still has a seat.
+    /// The highest commit certificate that the registry knows, if the node still has a seat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
-    /// Whether the registry has just started, and may yet find a higher one in its archive.
+    /// Whether the registry has just started, and may still find a higher certificate in its backup
+    /// archive.
     #[serde(default)]
     pub reads_archive: bool,
-    /// Present if a restart, or the archive, shows that a starting node's epoch has ended.
+    /// A signed order not to vote, for a validator that is starting. Present if a restart of the
+    /// chain, or the backup archive, shows that the node's epoch has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Box<RefusalProof>>,
-    /// Whether a validator that was held at its start stays held.
+    /// Whether a validator that received a `hold` at its start must still not vote.
     #[serde(default)]
     pub held: bool,
 }

@@ -1,4 +1,8 @@
-//! What a node keeps of the chain's blocks and historical state.
+//! Which blocks and historical state the nodes keep, and how they fetch old blocks from readers.
+//!
+//! A *reader* is a process that serves the blocks in a backup or in the data of a stopped node. It
+//! polls the registry, which relays the requests of nodes to it. A *full copy* is a node that has
+//! promised to keep every block.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -8,39 +12,41 @@ use crate::{
     ids::{Hash, Height, NodeId, ProcessId},
 };
 
-/// Path at which readers offer stored history and take requests.
+/// Path at which readers offer their blocks and poll for requests.
 pub const HISTORY_OFFERS_PATH: &str = "/history/offers";
-/// Largest answer of a reader, bytes: more than the largest block.
+/// Size limit of a reader's answer. It exceeds the size of the largest block.
 pub const MAX_HISTORY_ANSWER_BYTES: usize = 16 << 20;
 
 /// The lowest block that a chain is meant to keep. It does not depend on which nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryFloor {
-    /// The chain's first block, or the first above those whose loss was accepted.
+    /// The chain's first block, or the first block above those whose loss an operator accepted.
     pub oldest_block: Height,
-    /// Present if every node has `HISTORY_BLOCKS`: the floor then rises with the head, and stays at
-    /// least this far below it.
+    /// Present if every node has `HISTORY_BLOCKS` set. The floor then rises with the head, and
+    /// stays at least this many blocks below it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_blocks: Option<u64>,
 }
 
 impl HistoryFloor {
-    /// Returns the floor of the chain at this head.
+    /// Returns the lowest block that the chain is meant to keep when its head is at `head`.
     pub fn at(self, head: Height) -> Height {
-        let kept = self.history_blocks.unwrap_or(u64::MAX);
-        self.oldest_block.max(Height(head.0.saturating_sub(kept)))
+        let retained_blocks = self.history_blocks.unwrap_or(u64::MAX);
+        let oldest_retained = Height(head.0.saturating_sub(retained_blocks));
+        self.oldest_block.max(oldest_retained)
     }
 }
 
-/// A reader of stored history: of the data of a stopped node, or of a backup.
+/// The offer of a reader: a process that serves old blocks from a backup, or from the data of a
+/// stopped node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryOffer {
-    /// The reader's process.
+    /// ID of the reader's process.
     pub reader: ProcessId,
-    /// The node whose data it reads; absent for a backup.
+    /// The node whose data the reader serves; absent for a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// The blocks that it holds with their receipts; absent while it cannot take requests.
+    /// The blocks that the reader holds with their receipts; absent while it cannot take requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holds: Option<BlockRanges>,
 }
@@ -50,37 +56,37 @@ pub struct HistoryOffer {
 pub struct HistoryWork {
     /// Hash of the chain's genesis document.
     pub genesis_hash: Hash,
-    /// Height of its genesis block.
+    /// Height of the chain's genesis block.
     pub origin: Origin,
-    /// The blocks that no running node holds; none if the registry has no use for this reader.
+    /// The blocks that no running node holds. Empty if the registry has no use for this reader.
     pub missing: BlockRanges,
-    /// A request of a node, unless none came in time.
+    /// A node's request for the reader to answer. Absent if none arrived in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<RelayedRequest>,
 }
 
-/// A request of a node to a reader.
+/// A node's request for blocks, which the registry relays to a reader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RelayedRequest {
-    /// Names it in `PUT /history/answers/{id}`.
+    /// ID of the request. The reader answers with `PUT /history/answers/{id}`.
     pub id: ProcessId,
-    /// The request, hexadecimal. The registry does not read it.
+    /// The request, in hexadecimal. The registry does not interpret it.
     pub data: String,
 }
 
-/// Which historical state a node has, in its heartbeat.
+/// The range of historical state that a node has, in its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateReport {
-    /// Lowest height whose state it can read.
+    /// The lowest height whose state the node can read.
     pub oldest: Height,
-    /// Height of the state that it began with: above 0 after state sync or a restore.
+    /// Height of the state that the node began with. It is above 0 after state sync or a restore.
     pub first: Height,
 }
 
 /// How a node retains blocks, in its heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryReport {
-    /// The node's size budget, if it has one.
+    /// The size budget of the node's data directory, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<DataBudget>,
     /// Whether the node has durably promised to keep every block. It may still be backfilling.
@@ -96,30 +102,31 @@ impl HistoryReport {
     }
 }
 
-/// The size budget of a data directory, and its use.
+/// The size budget of a data directory, and how much of it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DataBudget {
-    /// The budget, bytes.
+    /// The size that the data directory is meant to stay within.
     pub limit_bytes: u64,
-    /// Size of the files in the data directory, bytes.
+    /// Total size of the files in the data directory.
     pub used_bytes: u64,
 }
 
 impl DataBudget {
-    /// Whether three quarters are used. From then on the node stops backfilling, and the chain needs full copies.
+    /// Returns whether at least three quarters of the budget are used. The node then stops
+    /// backfilling, and the chain needs full copies.
     pub fn is_tight(&self) -> bool {
         self.used_bytes >= self.limit_bytes / 4 * 3
     }
 
-    /// Returns the bytes above the budget.
+    /// Returns by how many bytes the budget is exceeded.
     pub fn excess(&self) -> u64 {
         self.used_bytes.saturating_sub(self.limit_bytes)
     }
 }
 
-/// `POST /history/loss`.
+/// Body of `POST /history/loss`, with which an operator accepts that old blocks are lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryLoss {
-    /// The blocks whose loss the operator accepts, as the warning `history_missing` names them.
+    /// The lost blocks, as the warning `history_missing` names them.
     pub blocks: BlockRanges,
 }

@@ -6,14 +6,15 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::ids::NodeId;
 
-/// `GET /incidents`.
+/// Answer to `GET /incidents`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IncidentsResponse {
     /// The newest incidents, newest first.
     pub incidents: Vec<Incident>,
 }
 
-/// The failure of a validator, or the loss of a quorum, until every affected seat votes again.
+/// The failure of a validator, or the loss of a quorum. An incident is open until every affected
+/// seat has a voting validator again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Incident {
     /// Number of the event that opened the incident.
@@ -29,10 +30,10 @@ pub struct Incident {
     /// How the incident ended; absent while it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resolution: Option<Resolution>,
-    /// Time from the detection to the end, milliseconds; absent while the incident is open.
+    /// Time from the detection to the end of the incident; absent while the incident is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duration_ms: Option<u64>,
-    /// The effect on clients; absent if no other validator reported throughout the incident.
+    /// The effect on clients. Absent if no other validator sent heartbeats throughout the incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impact: Option<ClientImpact>,
 }
@@ -42,9 +43,9 @@ pub struct Incident {
 pub struct IncidentStep {
     /// What happened.
     pub stage: IncidentStage,
-    /// When the registry learned of it, RFC 3339.
+    /// When the registry learned of the step, RFC 3339.
     pub time: String,
-    /// The node concerned, if it is one.
+    /// The node that the step concerns, if it concerns a single node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// Number of the event in `GET /events`.
@@ -63,7 +64,7 @@ pub enum IncidentStage {
     Halted,
     /// The validator was restarted, or its successor was started.
     Started,
-    /// That node caught up with the chain.
+    /// The restarted validator or its successor caught up with the chain.
     Synced,
     /// An epoch without the failed validator came into force.
     Seated,
@@ -89,12 +90,13 @@ pub enum Resolution {
     Recovery,
 }
 
-/// What the other validators measured during an incident.
+/// The effect of an incident on clients, as the other validators measured it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClientImpact {
-    /// Longest time without a new block while transactions were pending, milliseconds; absent if none were pending.
+    /// Longest time without a new block while transactions were pending; absent if none were
+    /// pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_wait_ms: Option<u32>,
-    /// Whether the measurement covers the whole incident. Until then it may grow.
+    /// Whether the measurement covers the whole incident. Until then `longest_wait_ms` may grow.
     pub complete: bool,
 }

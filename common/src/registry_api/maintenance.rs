@@ -1,4 +1,6 @@
-//! Maintenance of a zone: the operator's calls, and its progress in `GET /status`.
+//! Maintenance of a zone: the operator's calls, and the progress in `GET /status`.
+//!
+//! A maintenance *reserves* a zone for a limited time, in which the zone may be switched off.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,12 +8,13 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::{ids::NodeId, zone::Zone};
 
-/// Longest reservation, seconds. It silences alerts, so a forgotten one must end.
+/// Limit on the length of a reservation. A reservation silences alerts, so a forgotten one must
+/// expire.
 pub const MAX_MAINTENANCE_S: u64 = 7 * 24 * 3600;
-/// Code of the warning that a reservation ran out before its zone was back.
+/// Code of the warning that a reservation expired before its zone was running again.
 pub const MAINTENANCE_EXPIRED: &str = "maintenance_expired";
 
-/// `POST /maintenance/begin`.
+/// Body of `POST /maintenance/begin`, which reserves a zone so that it can be switched off.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BeginMaintenance {
     /// The zone to reserve.
@@ -19,17 +22,17 @@ pub struct BeginMaintenance {
     /// Seconds from now until the reservation expires.
     #[schema(minimum = 1, maximum = 604800)]
     pub duration_s: u64,
-    /// Checks the request, and changes nothing.
+    /// Whether to only check the request, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// `POST /maintenance/end`.
+/// Body of `POST /maintenance/end`, which ends the reservation of a zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EndMaintenance {
     /// The zone to release.
     pub zone: Zone,
-    /// Checks the request, and changes nothing.
+    /// Whether to only check the request, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -40,11 +43,11 @@ pub struct EndMaintenance {
 pub enum MaintenancePhase {
     /// The zone is reserved, but the chain or etcd still needs it.
     Preparing,
-    /// The zone can be switched off without a halt.
+    /// The zone can be switched off without halting the chain.
     Ready,
-    /// The end was requested: the zone catches up, and then the seats are rebalanced.
+    /// The end was requested. The zone's nodes catch up, and then the seats are rebalanced.
     Ending,
-    /// The reservation ran out, and the zone is treated like any other.
+    /// The reservation has expired, and the zone is treated like any other.
     Expired,
 }
 
@@ -63,13 +66,14 @@ impl MaintenancePhase {
 /// The maintenance of a zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MaintenanceStatus {
-    /// The zone.
+    /// The zone under maintenance.
     pub zone: Zone,
-    /// Progress.
+    /// Progress of the maintenance.
     pub phase: MaintenancePhase,
     /// When the reservation expires, RFC 3339.
     pub until: String,
-    /// The nodes whose absence raises no alert; empty once the zone is back, or the reservation has expired.
+    /// The nodes that may be down without raising an alert. Empty once the zone is running again,
+    /// or the reservation has expired.
     pub nodes: Vec<NodeId>,
     /// What the phases `preparing` and `ending` wait for.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,5 @@
-//! The part of the registry's status that a gateway routes by. It does not change with blocks or heartbeats.
+//! The part of the registry's status that a gateway needs for routing. Unlike the full status, it
+//! does not change with every block or heartbeat.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +8,34 @@ use serde::{Deserialize, Serialize};
 use super::{HistoryFloor, Role, StatusResponse};
 use crate::{Hash, NodeId};
 
-/// `GET /status` with `Prefer: return=minimal`. A full status decodes as one, too.
+/// Answer to `GET /status` with `Prefer: return=minimal`. A full status also decodes as this type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeList {
-    /// Hash of the genesis document, once formed.
+    /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// The lowest block that the chain is meant to keep; absent in releases up to 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_floor: Option<HistoryFloor>,
-    /// Nodes by label.
+    /// The nodes, keyed by label.
     pub nodes: BTreeMap<NodeId, NodeRoute>,
 }
 
-/// A part of [`super::NodeStatus`].
+/// The fields of [`super::NodeStatus`] that a gateway needs for routing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRoute {
-    /// Label.
+    /// Label of the node.
     pub id: NodeId,
-    /// Whether its state is `healthy`.
+    /// Whether the node's state is `healthy`.
     pub is_healthy: bool,
     /// libp2p peer id.
     pub peer_id: String,
-    /// JSON-RPC address, as other nodes reach it.
+    /// URL of the node's JSON-RPC API, as other nodes reach it.
     pub rpc_url: String,
-    /// JSON-RPC address, as the host reaches it.
+    /// URL of the node's JSON-RPC API, as the host machine reaches it.
     pub public_rpc_url: Option<String>,
-    /// Role.
+    /// Role of the node.
     pub role: Role,
-    /// Whether it may be sent calls and tokens.
+    /// Whether a gateway may send calls and tokens to the node.
     pub approved: bool,
 }
 
@@ -52,6 +53,7 @@ impl From<StatusResponse> for NodeList {
             };
             (label, route)
         });
+
         Self {
             genesis_hash: status.genesis_hash,
             history_floor: status.history_floor,

@@ -1,4 +1,5 @@
-//! Reasons on the wire: a stable code for programs, the code's data, and a text for people.
+//! The form in which the API gives reasons: a stable code and its data for programs, and a text for
+//! people.
 
 use std::fmt;
 
@@ -6,17 +7,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// A reason, refusal, decision or state that programs and people read.
+/// A reason, refusal, decision or state that can be sent as a [`Notice`].
 ///
-/// An enum implements this trait when it has a text (`Display`), derives `strum::IntoStaticStr` for the code and
-/// [`Serialize`] with `#[serde(tag = "code", content = "data", rename_all = "snake_case")]` for the data.
+/// An enum implements this trait automatically if it has:
+/// - `Display`, for the text;
+/// - `strum::IntoStaticStr`, for the code;
+/// - [`Serialize`] with `#[serde(tag = "code", content = "data", rename_all = "snake_case")]`, for
+///   the data.
 pub trait Coded: fmt::Display + Serialize {
-    /// Returns the stable name for programs.
+    /// Returns the stable code by which programs recognise the variant.
     fn code(&self) -> &'static str;
 
-    /// Returns the data of the code; `None` where the code says everything.
+    /// Returns the variant's fields as JSON; `None` if it has none.
     fn data(&self) -> Option<Value> {
-        // Serialisation fails only for maps with keys that are not strings, and none of these enums has one.
+        // Serialisation fails only for maps whose keys are not strings, and no implementor has one.
         let mut value = serde_json::to_value(self).ok()?;
         value.get_mut("data").map(Value::take)
     }
@@ -31,16 +35,17 @@ where
     }
 }
 
-/// A reason, refusal, decision or state: a stable code, its data, and a text for people.
+/// A reason, refusal, decision or state: a stable code and its data for programs, and a text for
+/// people.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notice {
-    /// Stable name for programs.
+    /// Stable code, for programs.
     #[serde(deserialize_with = "crate::text::read")]
     pub code: String,
-    /// The same as text, for people.
+    /// The code and its data as text, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
-    /// Data of the code; absent where the code says everything.
+    /// Details of `code`, for programs. Absent if the code has none.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -65,24 +70,24 @@ impl Notice {
         self.data.as_ref()?.get(name)
     }
 
-    /// Returns the length of the JSON encoding, bytes.
+    /// Returns the length of the JSON encoding, in bytes.
     pub fn size(&self) -> usize {
         serde_json::to_vec(self).map_or(usize::MAX, |json| json.len())
     }
 
-    /// Returns how deeply the data is nested; 0 for none, or a scalar.
+    /// Returns how deeply the data is nested; 0 if the data is absent or a scalar.
     pub fn depth(&self) -> usize {
-        self.data.as_ref().map_or(0, depth)
+        self.data.as_ref().map_or(0, nesting_depth)
     }
 }
 
-fn depth(value: &Value) -> usize {
-    let deepest = match value {
-        Value::Array(items) => items.iter().map(depth).max(),
-        Value::Object(fields) => fields.values().map(depth).max(),
+fn nesting_depth(value: &Value) -> usize {
+    let deepest_child = match value {
+        Value::Array(items) => items.iter().map(nesting_depth).max(),
+        Value::Object(fields) => fields.values().map(nesting_depth).max(),
         _ => return 0,
     };
-    1 + deepest.unwrap_or(0)
+    1 + deepest_child.unwrap_or(0)
 }
 
 impl<T: Coded> From<&T> for Notice {
@@ -135,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn code_data_and_text_come_from_one_enum() {
+    fn a_notice_takes_its_code_data_and_message_from_an_enum_variant() {
         let table = [
             (
                 Reason::AllStopped,

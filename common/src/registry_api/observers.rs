@@ -3,19 +3,19 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Observers that a registry runs, in `GET /status`.
+/// The observers that the registry runs, in `GET /status`. Observers serve reads and never vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ObserverStatus {
-    /// Lower bound.
+    /// The lowest number of observers that the registry scales to.
     pub min: usize,
-    /// Upper bound.
+    /// The highest number of observers that the registry scales to.
     pub max: usize,
-    /// Number that an operator requested: load adds to it.
+    /// Number of observers that an operator requested. The registry runs more under load.
     pub requested: usize,
-    /// Desired number now.
+    /// Desired number of observers at present.
     pub target: usize,
-    /// Observers that run and report in time.
+    /// Number of observers that run and send their heartbeats on time.
     pub healthy: usize,
-    /// Reads a second that all nodes answer.
+    /// JSON-RPC reads per second that all nodes together answer.
     pub reads_per_second: u64,
 }

@@ -1,4 +1,4 @@
-//! Calls about the owners of the seats.
+//! Calls about owners: the organisations that decide which nodes may take their validator seats.
 
 use std::fmt;
 
@@ -11,20 +11,20 @@ use crate::{
     owners::{Endorsement, Founder, OwnerName, Revocation},
 };
 
-/// An owner in `GET /status`.
+/// An owner of validator seats, in `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnerStatus {
-    /// Its name.
+    /// Name of the owner.
     pub name: OwnerName,
-    /// Its owner key.
+    /// The key with which the owner signs endorsements and approvals.
     pub key: PublicKey,
-    /// Its seats, vacant ones included.
+    /// Number of the owner's seats, including vacant ones.
     pub seats: usize,
-    /// Its endorsed nodes that could take a seat now.
+    /// Number of nodes that the owner has endorsed and that could take a seat now.
     pub spares: usize,
 }
 
-/// `POST /endorsements`: an owner's signed decision about one of its nodes.
+/// Body of `POST /endorsements`: an owner's signed decision about one of its nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EndorsementRequest {
@@ -34,22 +34,22 @@ pub enum EndorsementRequest {
     Revoke(Revocation),
 }
 
-/// `POST /owners`: a change that the owners are asked to approve.
+/// Body of `POST /owners`: a change that the owners are asked to approve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum OwnerChange {
-    /// Gives every seat of a chain without owners an owner.
+    /// Assigns an owner to every seat of a chain that has no owners yet.
     Init {
         /// The owners and their validators.
         owners: Vec<Founder>,
     },
     /// Adds an owner.
     Add {
-        /// Its name.
+        /// Name of the new owner.
         name: OwnerName,
-        /// Its owner key.
+        /// Key of the new owner.
         key: PublicKey,
-        /// Its seats.
+        /// Number of seats that the new owner gets.
         seats: u8,
     },
     /// Removes an owner and its seats.
@@ -68,7 +68,7 @@ pub enum OwnerChange {
     SetSeats {
         /// The owner.
         name: OwnerName,
-        /// Its seats afterwards.
+        /// Number of seats that the owner has after the change.
         seats: u8,
     },
     /// Moves one seat to another owner.
@@ -78,12 +78,13 @@ pub enum OwnerChange {
         /// The owner who gains it.
         to: OwnerName,
     },
-    /// Sets the fault model that validators enforce. The first such change gives the owners a charter.
+    /// Sets the fault model that validators enforce. The first such change also gives the owners a
+    /// charter.
     SetFaultModel {
-        /// The model.
+        /// The fault model.
         model: FaultModel,
     },
-    /// Voids the records that wait for approvals, by one that changes nothing.
+    /// Voids the records that wait for approvals, by means of a record that changes nothing.
     Withdraw,
 }
 

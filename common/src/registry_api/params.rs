@@ -17,32 +17,33 @@ pub struct ParamsStatus {
     /// Parameters that a block has scheduled for a later height.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<ScheduledParams>,
-    /// A record that no block has carried yet.
+    /// A record that changes the parameters, and that no block carries yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<PendingParams>,
-    /// The last parameter record that a block has carried.
+    /// Epoch of the last parameter record that a block has carried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_epoch: Option<Epoch>,
-    /// Remarks on the values that the chain has once all of these changes have come.
+    /// Warnings about the values that the parameters will have once all these changes take effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Notice>,
 }
 
-/// A parameter record that waits for a block.
+/// An epoch record that changes the chain parameters, and waits to be included in a block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PendingParams {
-    /// The epoch that it begins.
+    /// The epoch that the record begins.
     pub epoch: Epoch,
-    /// Hash of the record: what approvals are about.
+    /// Hash of the record, to which approvals refer.
     pub record: Hash,
-    /// What it changes.
+    /// What the record changes.
     pub change: ParamsChange,
-    /// Whether validators vote for it only once it is approved, by default by the offline keys.
+    /// Whether validators vote for the record only once it is approved. The holders of the offline
+    /// keys approve, unless `needs_owners` is set.
     pub needs_approval: bool,
-    /// Whether the owners of the seats must approve it instead.
+    /// Whether the owners of the seats must approve the record, instead of the offline keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_owners: bool,
-    /// Otherwise, the time after which they vote for it without an approval, seconds.
+    /// If the record needs no approval, the seconds after which validators vote for it without one.
     pub delay_s: u64,
 }
 
@@ -55,15 +56,19 @@ impl std::fmt::Display for PendingParams {
             ..
         } = self;
         write!(f, "epoch {epoch} ({change}) waits for ")?;
+
         if self.needs_owners {
             return f.write_str(
                 "the owners of more than two thirds of the seats: axolotl owner changes",
             );
         }
-        match (self.needs_approval, self.delay_s) {
-            (false, 0) => return f.write_str("a block"),
-            (false, delay) => write!(f, "the change delay of {delay} s, or for ")?,
-            (true, _) => {}
+
+        // A record that needs no approval waits for the change delay, which an approval cuts short.
+        if !self.needs_approval {
+            if self.delay_s == 0 {
+                return f.write_str("a block");
+            }
+            write!(f, "the change delay of {} s, or for ", self.delay_s)?;
         }
         write!(
             f,

@@ -1,4 +1,7 @@
-//! The life cycle of proposals, and the history of records.
+//! The life cycle of governance proposals, and the history of epoch records.
+//!
+//! A *proposal* here is an epoch record that changes owners, parameters or forks, and waits for
+//! approvals. It is unrelated to the block proposals of consensus.
 
 use std::fmt;
 
@@ -12,28 +15,31 @@ use crate::{
     membership::SignedRecord,
 };
 
-/// Code of the reason why a validator holds back an approved record that would halt the chain.
+/// Code with which a validator explains that it holds back an approved record, because too few of
+/// the record's validators are up and the chain would halt.
 pub const NO_LIVE_QUORUM: &str = "no_live_quorum";
 
-/// How far a proposal is.
+/// State of a governance proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProposalState {
-    /// It waits for approvals, or for the change delay.
+    /// The proposal waits for approvals, or for the change delay to pass.
     Proposed,
-    /// The same, after another record voided it together with its approvals.
+    /// Like `proposed`, but issued again after another record voided the proposal and its
+    /// approvals.
     IssuedAgain,
-    /// It has its approvals, and waits for a block.
+    /// The proposal has its approvals, and waits to be included in a block.
     Approved,
-    /// It has its approvals, but too few of its validators are up.
+    /// The proposal has its approvals, but too few of its validators are up.
     WaitingForQuorum,
-    /// A final block carries it.
+    /// A final block carries the proposal.
     InForce,
-    /// Validators drop it on receipt of its withdrawal or replacement. No competing record is final yet.
+    /// Validators drop the proposal when they receive its withdrawal or replacement. It can still
+    /// take effect, because no competing record is final yet.
     Withdrawing,
-    /// It can no longer take effect.
+    /// The proposal was withdrawn, and can no longer take effect.
     Withdrawn,
-    /// It expired, or another record voided it and it has not been issued again.
+    /// The proposal expired, or another record voided it and it has not been issued again.
     Void,
 }
 
@@ -59,23 +65,24 @@ impl fmt::Display for ProposalState {
     }
 }
 
-/// A proposal in `GET /status`.
+/// A proposal to change owners, parameters or forks, in `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProposalStatus {
-    /// The epoch that it begins.
+    /// The epoch that the proposal begins.
     pub epoch: Epoch,
-    /// The epoch that it ends. Of the proposals that end one epoch, at most one takes effect.
+    /// The epoch that the proposal ends. Of all proposals that end one epoch, at most one takes
+    /// effect.
     pub succeeds: Epoch,
-    /// Hash of the record: what approvals are about.
+    /// Hash of the proposal's record, to which approvals refer.
     pub record: Hash,
-    /// What it changes, for people.
+    /// What the proposal changes, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub change: String,
-    /// How far it is.
+    /// State of the proposal.
     pub state: ProposalState,
     /// Names of the owners, and the offline keys, that have approved this record.
     pub approved_by: Vec<String>,
-    /// Why it does not advance.
+    /// Why the proposal does not advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Notice>,
 }
@@ -86,39 +93,41 @@ impl fmt::Display for ProposalStatus {
         if !self.approved_by.is_empty() {
             write!(f, "; approved by {}", self.approved_by.join(", "))?;
         }
-        self.waits_for
-            .iter()
-            .try_for_each(|why| write!(f, "; {why}"))
+        if let Some(reason) = &self.waits_for {
+            write!(f, "; {reason}")?;
+        }
+        Ok(())
     }
 }
 
-/// The proposal that a node holds, in its heartbeat.
+/// The governance proposal that a node holds, in its heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProposalReport {
-    /// Hash of the record.
+    /// Hash of the proposal's record.
     pub record: Hash,
-    /// Its approvals.
+    /// The approvals of the record that the node holds.
     pub approvals: Vec<Approval>,
-    /// Why the node does not vote for it yet.
+    /// Why the node does not vote for the proposal yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Notice>,
 }
 
-/// A final record, in `axolotl_getEpochRecords`.
+/// An epoch record that has taken effect, in `axolotl_getEpochRecords`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastChange {
-    /// The epoch that it began.
+    /// The epoch that the record began.
     pub epoch: Epoch,
-    /// The last block before that epoch.
+    /// Height of the last block before that epoch.
     pub height: Height,
-    /// Time of the block with which the record is stored, seconds since 1970.
+    /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
     /// Hash of the record.
     pub record: Hash,
-    /// What it changed, for people.
+    /// What the record changed, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub change: String,
-    /// Names of the owners, and the offline keys, that approved it or the appointment that it anchors.
+    /// Names of the owners, and the offline keys, that approved the record or the appointment that
+    /// it anchors.
     pub approved_by: Vec<String>,
     /// The record, with all signatures.
     pub signed: SignedRecord,

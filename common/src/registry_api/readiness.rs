@@ -8,7 +8,8 @@ use utoipa::ToSchema;
 use super::{Notice, ZoneLoss};
 use crate::{Height, ids::NodeId};
 
-/// Code of the reason given while a registry that has just started does not know which validators vote.
+/// Code of the reason that a registry gives while it has just started, and does not know yet which
+/// validators vote.
 pub const AWAITING_HEARTBEATS: &str = "awaiting_heartbeats";
 /// Code of the warning that the loss of one of several zones would need an operator.
 pub const ZONE_AT_RISK: &str = "zone_at_risk";
@@ -22,17 +23,18 @@ pub const HALTED: &str = "halted";
 pub const HUNG: &str = "hung";
 /// Code with which a node reports that its blocks contradict a proof.
 pub const UNFIT_CONFLICT: &str = "unfit_conflict";
-/// Code with which a validator reports that the registry holds it.
+/// Code with which a validator reports that the registry keeps it from voting, because its data is
+/// an old copy from an epoch that has ended.
 pub const UNFIT_OLD_COPY: &str = "unfit_old_copy";
 
-/// No block has become final for longer than the chain's timing explains.
+/// A halt of the chain: no block has become final for longer than the chain's timing explains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Halt {
-    /// The last block.
+    /// Height of the last final block.
     pub height: Height,
-    /// Time without a further one.
+    /// Time without a new block.
     pub seconds: u64,
-    /// The cause, and what to do about it. A node gives none.
+    /// The cause of the halt, and what to do about it. Only the registry gives advice, not a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<Notice>,
 }
@@ -44,13 +46,14 @@ impl fmt::Display for Halt {
             "the chain is halted at block {}, with no new block for {} s",
             self.height, self.seconds
         )?;
-        self.advice
-            .iter()
-            .try_for_each(|advice| write!(f, ": {advice}"))
+        if let Some(advice) = &self.advice {
+            write!(f, ": {advice}")?;
+        }
+        Ok(())
     }
 }
 
-/// Whether the chain heals, now and after the next failure.
+/// Whether the registry can heal the chain, now and after the next failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Readiness {
     /// Present while no blocks are finalised, whatever the cause.
@@ -59,22 +62,24 @@ pub struct Readiness {
     /// Nodes at the head of the chain that have yet to report the latest epoch or proposal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lagging: Vec<NodeId>,
-    /// Why healing is off, or waits for a person; empty while it works.
+    /// Why healing is off or waits for an operator. Empty while healing works.
     pub blocked: Vec<Notice>,
-    /// The operations that the registry does not perform now, each with its reason. Most reasons pass by themselves.
+    /// The operations that the registry does not perform at present, each with its reason. Most
+    /// reasons end without an operator's help.
     pub refused: BTreeMap<String, Notice>,
-    /// The loss of each voting validator, and of the fewest that would cost the quorum.
+    /// What would follow from losing each voting validator, and from losing the smallest group of
+    /// validators that would cost the quorum.
     pub losses: Vec<NodeLoss>,
 }
 
-/// What would happen if some validators vanished now, and the registry did not.
+/// What would happen if some validators were lost now, while the registry kept running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLoss {
-    /// The validators.
+    /// The validators that are assumed to be lost.
     pub nodes: Vec<NodeId>,
-    /// What their loss means.
+    /// The effect of their loss on the chain.
     pub loss: ZoneLoss,
-    /// Why a person would be needed, and what the registry cannot know.
+    /// Why an operator would be needed, and what the registry cannot know in advance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<Notice>,
 }

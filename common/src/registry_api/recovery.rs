@@ -1,4 +1,4 @@
-//! The state of a recovery that the registry shows, and the requests that an operator may make.
+//! Recovery from a lost quorum: its status, and the requests that an operator may make.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,20 +6,21 @@ use utoipa::ToSchema;
 use super::{Event, Notice};
 use crate::{authority::Approval, ids::Epoch};
 
-/// `POST /recover`: a request of an operator, for one action at a time.
+/// Body of `POST /recover`: an operator's decision about a recovery. Request one action at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoverRequest {
-    /// The epoch in force; the request is refused for any other.
+    /// The epoch in force. The request is refused if it names any other epoch.
     pub epoch: Epoch,
-    /// Continue without the knowledge of a quorum. Blocks that were final may be lost, and the chain records this
-    /// permanently.
+    /// Continue the chain although too few validators survive to know every final block. Blocks
+    /// that were final may be lost, and the chain records this permanently.
     #[serde(default)]
     pub accept_data_loss: bool,
-    /// Take over from a registry that the nodes have met and this store does not know; that registry is gone for
-    /// good.
+    /// Take over from another registry that the nodes have met, but that this registry's store does
+    /// not know. That registry must be gone permanently.
     #[serde(default)]
     pub take_over: bool,
-    /// Approvals of the loss by holders of offline keys, where the genesis names such keys. At most 16 count.
+    /// Approvals of the data loss by holders of offline keys, if the genesis names such keys. At
+    /// most 16 are counted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Approval>,
 }
@@ -28,18 +29,18 @@ pub struct RecoverRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RecoveryPhase {
-    /// A quorum is missing; crashed members are started again, replacements are prepared.
+    /// The quorum is missing. The registry restarts crashed validators and prepares replacements.
     #[default]
     Probing,
-    /// The registry waits until the condition holds, or an operator decides.
+    /// The registry waits until a safe recovery is possible, or until an operator decides.
     Waiting,
-    /// The survivors report the statements that they would make.
+    /// The surviving validators report what they would state if they sealed the epoch.
     Surveying,
-    /// The survivors seal the epoch.
+    /// The surviving validators seal the epoch: they irreversibly stop voting in it.
     Sealing,
-    /// The new validators store durably what they take over.
+    /// The new validators durably store the draft of the recovery record, and the block it adopts.
     Staging,
-    /// The record is signed and distributed.
+    /// The recovery record is signed and distributed.
     Recorded,
 }
 
@@ -68,17 +69,18 @@ pub struct RecoveryStatus {
     pub ballot: Option<String>,
     /// Number of validators of that epoch.
     pub validators: usize,
-    /// Votes that finalise a block.
+    /// Number of votes that finalise a block.
     pub quorum: usize,
-    /// Validators that answer with their volumes.
+    /// Number of validators that respond and still have their data directories.
     pub survivors: usize,
-    /// Number of survivors needed.
+    /// Number of survivors that a safe recovery needs.
     pub needed: usize,
-    /// How many survivors may lie without harm; below 0 there are too few.
+    /// How many survivors may lie without making the recovery unsafe. Negative if there are too few
+    /// survivors.
     pub margin: i64,
-    /// Current action, or what the registry waits for.
+    /// What the registry is doing or waiting for.
     pub summary: Notice,
-    /// Suggested action of an operator, if there is one.
+    /// What an operator should do, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<Notice>,
     /// The newest steps, newest first.

@@ -3,48 +3,49 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Use of the machine by a node, in its heartbeat.
+/// A node's use of CPU, memory and disk, and its performance, in its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Resources {
-    /// CPU time since the reading before, per cent of one core: 200 is two whole cores.
+    /// CPU use since the previous measurement, in per cent of one core: 200 is two whole cores.
     pub cpu_percent: u32,
-    /// Resident memory, bytes.
+    /// Resident memory of the node's process.
     pub memory_bytes: u64,
-    /// Free space of the disk with the data directory, bytes.
+    /// Free space on the disk with the data directory.
     pub disk_free_bytes: u64,
-    /// Size of that disk, bytes.
+    /// Size of the disk with the data directory.
     pub disk_total_bytes: u64,
-    /// Hash of that file system's ID, the same for nodes that share it; 0 if unknown.
+    /// Hash of the ID of that disk's file system, so equal for nodes that share it; 0 if unknown.
     #[serde(default)]
     pub disk_id: u32,
-    /// Size of the files in the data directory, bytes; 0 where the node does not say.
+    /// Total size of the files in the data directory; 0 if the node does not report it.
     #[serde(default)]
     pub data_bytes: u64,
-    /// Reads of clients since the reading before; absent when there were none.
+    /// Clients' reads since the previous measurement; absent if there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<ReadLoad>,
-    /// Time from a proposal to its durable commit, over the last minute; absent where votes decided no block.
+    /// Time from a block's proposal to its durable commit, over the last minute. Absent if votes
+    /// decided no block in that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finality: Option<Finality>,
 }
 
-/// Time from the moment at which a node has a proposed block to its durable commit there.
+/// Time from when a node has a proposed block until the node has durably committed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finality {
-    /// Median, milliseconds.
+    /// Median, in milliseconds.
     pub p50_ms: u32,
-    /// 99th percentile, milliseconds.
+    /// 99th percentile, in milliseconds.
     pub p99_ms: u32,
 }
 
-/// JSON-RPC calls of clients that read: neither transactions that are sent, nor the questions of a gateway for the node's
-/// own status.
+/// The JSON-RPC calls with which clients read from a node. Sent transactions do not count, nor do a
+/// gateway's requests for the node's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReadLoad {
-    /// Calls a second, rounded.
+    /// Calls per second, rounded.
     pub per_second: u32,
-    /// Median of the time that an answer took, milliseconds.
+    /// Median response time, in milliseconds.
     pub p50_ms: u32,
-    /// 99th percentile, milliseconds.
+    /// 99th percentile of the response time, in milliseconds.
     pub p99_ms: u32,
 }

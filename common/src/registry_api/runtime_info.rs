@@ -1,20 +1,20 @@
-//! What runs a node.
+//! The process, container or pod in which the registry runs a node.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Process or container of a node.
+/// The process, container or pod in which the registry runs a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum RuntimeInfo {
-    /// A child process.
+    /// A child process of the registry.
     Process {
         /// Process id.
         pid: u32,
     },
-    /// A container.
+    /// A Docker container.
     Docker {
         /// Name of the container.
         container: String,

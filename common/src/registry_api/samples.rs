@@ -1,11 +1,11 @@
-//! Time series of the last day.
+//! `GET /samples`: time series of the chain and its nodes, for up to a day.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ids::NodeId;
 
-/// The time that `GET /samples` covers, up to now.
+/// How far back from now `GET /samples` reaches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum SampleRange {
     /// Ten minutes.
@@ -23,35 +23,38 @@ pub enum SampleRange {
     Day,
 }
 
-/// `GET /samples`. All series have the same length, oldest value first; `null` means that nothing was reported.
+/// Answer to `GET /samples`. All series have the same length and start with the oldest value. A
+/// value is `null` if nothing was reported in its interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SamplesResponse {
     /// Time of the first value, RFC 3339. It is never before the start of this registry process.
     pub start: String,
-    /// The registry's time now, RFC 3339.
+    /// The registry's current time, RFC 3339.
     pub now: String,
-    /// Time between two values, seconds.
+    /// Time between two values, in seconds.
     pub step_s: u64,
-    /// The chain as a whole.
+    /// The series of the chain as a whole.
     pub chain: ChainSeries,
-    /// The requested nodes.
+    /// The series of the requested nodes.
     pub nodes: Vec<NodeSeries>,
-    /// All nodes with values in the range: validators, other running nodes, then departed ones.
+    /// All nodes that have values in the range: first validators, then other running nodes, then
+    /// nodes that have left.
     pub available: Vec<NodeId>,
 }
 
-/// Time series of the chain. Rates and waits are the median of what the validators report.
+/// Time series of the chain. Rates and waiting times are the median of what the validators report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChainSeries {
     /// Blocks per second.
     pub blocks_per_second: Vec<Option<f64>>,
     /// Transactions per second.
     pub transactions_per_second: Vec<Option<f64>>,
-    /// Fewest validators that voted.
+    /// The lowest number of voting validators in each interval.
     pub voting: Vec<Option<u64>>,
-    /// Longest time without a new block while transactions were pending, milliseconds; 0 if none were.
+    /// Longest time without a new block while transactions were pending, in milliseconds; 0 if none
+    /// were pending.
     pub longest_wait_ms: Vec<Option<u64>>,
-    /// Base fee of the head, wei, to three digits.
+    /// Base fee of the head block in wei, to three significant digits.
     #[serde(default)]
     pub base_fee_wei: Vec<Option<u64>>,
 }
@@ -59,22 +62,22 @@ pub struct ChainSeries {
 /// Time series of one node, from its heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSeries {
-    /// Label.
+    /// Label of the node.
     pub id: NodeId,
-    /// CPU use, per cent of one core.
+    /// CPU use, in per cent of one core.
     pub cpu_percent: Vec<Option<u64>>,
-    /// Highest resident memory, bytes.
+    /// Peak resident memory in each interval.
     pub memory_bytes: Vec<Option<u64>>,
-    /// Least free space on the disk with the data directory, bytes.
+    /// The least free space in each interval on the disk with the data directory.
     pub disk_free_bytes: Vec<Option<u64>>,
-    /// Most executable transactions in the pool.
+    /// The highest number of executable transactions in the pool in each interval.
     pub pending: Vec<Option<u64>>,
-    /// Median time from proposal to commit, milliseconds.
+    /// Median time from a block's proposal to its commit.
     pub finality_p50_ms: Vec<Option<u64>>,
-    /// Highest 99th percentile of that time, milliseconds.
+    /// The highest 99th percentile of the time from proposal to commit in each interval.
     pub finality_p99_ms: Vec<Option<u64>>,
     /// JSON-RPC reads per second.
     pub reads_per_second: Vec<Option<u64>>,
-    /// Highest 99th percentile of the read latency, milliseconds.
+    /// The highest 99th percentile of the read latency in each interval.
     pub read_p99_ms: Vec<Option<u64>>,
 }

@@ -12,77 +12,77 @@ use crate::{
     versions::Versions,
 };
 
-/// `GET /status` of a node's own HTTP port.
+/// Answer to `GET /status` on a node's own HTTP port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSelfStatus {
-    /// Label, once assigned.
+    /// Label of the node, once the registry has assigned one.
     pub node_id: Option<NodeId>,
-    /// Key.
+    /// Key of the node.
     pub public_key: PublicKey,
     /// libp2p peer id.
     pub peer_id: String,
-    /// Data directory.
+    /// ID of the node's data directory.
     pub volume_id: VolumeId,
-    /// Number of starts of the data directory.
+    /// How often a node has been started on this data directory.
     pub incarnation: u64,
-    /// Version of the program.
+    /// Version of the node's software.
     #[serde(deserialize_with = "crate::text::read")]
     pub version: String,
-    /// Versions of the protocol and of data that the program knows.
+    /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
     pub versions: Versions,
-    /// Chain, once the genesis is known.
+    /// Chain id, once the genesis is known.
     pub chain_id: Option<u64>,
     /// Hash of the genesis document.
     pub genesis_hash: Option<Hash>,
-    /// Head.
+    /// Height of the node's head block.
     pub height: Height,
     /// Hash of the head block.
     pub head: Option<Hash>,
-    /// Epoch that governs the next block.
+    /// Epoch of the node's next block.
     pub epoch: Epoch,
-    /// Forks of Ethereum that the chain follows and activates.
+    /// The Ethereum forks that are active or scheduled on the chain.
     #[serde(default)]
     pub forks: ForkSchedule,
     /// Round of the height being decided.
     pub round: Round,
-    /// Builder of the head block.
+    /// The validator that built the head block.
     pub leader: Option<PublicKey>,
     /// Whether this node is a validator of the epoch.
     pub is_validator: bool,
-    /// Whether the node votes in the epoch: its volume is the one that the epoch names, and it has passed its amnesia
-    /// check.
+    /// Whether the node votes in the epoch: its data directory is the one that the epoch names, and
+    /// it has checked with its peers that its consensus log lacks none of its own votes.
     #[serde(default)]
     pub voting: bool,
-    /// Why the node must never vote with this volume, if it must not.
+    /// Why the node must never vote from this data directory. Absent if it may vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<Notice>,
-    /// The node is sealed in this epoch and all before it: it votes there no more.
+    /// The node has irreversibly stopped voting in this epoch and all earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed: Option<Epoch>,
-    /// Epoch of the planned record that waits for a block, if there is one.
+    /// Epoch of the planned record that waits to be included in a block, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_epoch: Option<Epoch>,
-    /// All planned records that wait for a block.
+    /// All planned records that wait to be included in a block.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<ChangeReport>,
-    /// Validators that this process saw sign two conflicting messages; the authority's key, if it signed two records
-    /// of one number.
+    /// Keys of the validators that this process saw sign two conflicting messages. Includes the
+    /// authority key if that signed two records with the same number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub misbehaving: Vec<PublicKey>,
-    /// Proposals that this process could not vote for, by validator.
+    /// Block proposals that this process could not vote for, by proposer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proposal_faults: Vec<ProposalFaultReport>,
     /// Height of the genesis block; omitted when 0.
     #[serde(default, skip_serializing_if = "Origin::is_zero")]
     pub origin: Origin,
-    /// Lowest height from which on this node holds every block.
+    /// The node holds every block from this height up to its head.
     #[serde(default)]
     pub oldest_block: Height,
     /// Lowest height whose state this node can read.
     #[serde(default)]
     pub oldest_state: Height,
-    /// Stored blocks that were found damaged and wait for a peer that has them.
+    /// Number of stored blocks that are damaged and wait to be fetched again from a peer.
     #[serde(default)]
     pub damaged_blocks: usize,
     /// Whether the node is fetching blocks.
@@ -93,25 +93,25 @@ pub struct NodeSelfStatus {
     /// Present while this node gets no new blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halted: Option<Box<Halt>>,
-    /// Connected peers.
+    /// Number of connected peers.
     pub peers: usize,
     /// Keys of peers that answered a ping within 5 s.
     pub reachable: Vec<PublicKey>,
-    /// Transactions in the pool.
+    /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
-    /// Age of the last block decided by votes, if one was decided since the start.
+    /// Time since the node last committed a block by votes rather than by sync; `null` if it has
+    /// not done so since it started.
     pub last_commit_age_ms: Option<u64>,
-    /// Votes that the node has received of each other validator of the epoch.
+    /// The votes that the node has received from each other validator of the epoch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub votes: Vec<VoteReport>,
-    /// Distances to the other validators of the epoch.
+    /// Network latencies to the other validators of the epoch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub latencies: Vec<LatencyReport>,
 }
 
-/// Identifies one chain in a status answer.
 impl NodeSelfStatus {
-    /// Chain id and genesis hash, once known.
+    /// Returns the chain id and the genesis hash, once both are known.
     pub fn chain(&self) -> Option<ChainRef> {
         Some(ChainRef {
             id: self.chain_id?.into(),

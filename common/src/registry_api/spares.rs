@@ -3,14 +3,14 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Most spares that `SPARE_NODES` may ask for. Each is a full node, and a peer of every validator.
+/// Limit on `SPARE_NODES`. Each spare costs a full node, and a connection to every validator.
 pub const MAX_SPARES: u8 = 16;
 
-/// Spares, in `GET /status`.
+/// The spares in `GET /status`: synced nodes that are kept to replace validators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpareStatus {
-    /// Desired number (`SPARE_NODES`).
+    /// Desired number of spares (`SPARE_NODES`).
     pub target: usize,
-    /// Synced nodes that could replace a validator now.
+    /// Number of synced nodes that could replace a validator now.
     pub ready: usize,
 }

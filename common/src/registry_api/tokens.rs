@@ -5,48 +5,48 @@ use utoipa::ToSchema;
 
 use crate::{crypto::PublicKey, ids::NodeId, tokens::TokenId};
 
-/// `POST /tokens`: a token with which one key may become a validator.
+/// Body of `POST /tokens`, which issues a token with which one node may become a validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRequest {
-    /// The only key that may use the token; any one key when absent.
+    /// The only node key that may use the token. If absent, any one key may use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
-    /// Seconds in which the token must be used; ten years at most.
-    #[serde(default = "one_day")]
+    /// Seconds within which the token must be used; ten years at most.
+    #[serde(default = "one_day_s")]
     pub valid_for_s: u64,
 }
 
-/// Longest time in which a token must be used, seconds.
+/// Limit on [`TokenRequest::valid_for_s`].
 pub const MAX_TOKEN_LIFETIME_S: u64 = 10 * 365 * 86_400;
 
-fn one_day() -> u64 {
+fn one_day_s() -> u64 {
     86_400
 }
 
 /// Answer to a call that issues a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenIssued {
-    /// The token, without its secret.
+    /// ID of the token. It does not include the secret.
     pub id: TokenId,
 }
 
-/// `GET /tokens`.
+/// Answer to `GET /tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokensResponse {
-    /// The token with which any node may connect.
+    /// ID of the token with which any node may connect.
     pub join_token: Option<TokenId>,
-    /// Tokens for validators.
+    /// The tokens with which a node may become a validator.
     pub validators: Vec<TokenStatus>,
 }
 
-/// A token for a validator.
+/// A token with which one node may become a validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenStatus {
-    /// The token, without its secret.
+    /// ID of the token. It does not include the secret.
     pub id: TokenId,
-    /// The only key that may use the token, if there is one.
+    /// The only node key that may use the token, if the token is bound to one.
     pub key: Option<PublicKey>,
-    /// The token must be used before, RFC 3339.
+    /// The time before which the token must be used, RFC 3339.
     pub expires: String,
     /// Label of the node that used the token.
     pub used_by: Option<NodeId>,

@@ -1,4 +1,4 @@
-//! Upgrades: another release on every node, one after the other.
+//! Rolling upgrades, which restart one node after the other with another release.
 
 use std::fmt;
 
@@ -8,51 +8,53 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::ids::NodeId;
 
-/// Time in which an upgraded node must vote, unless the operator names another one.
+/// Default of [`UpgradeRequest::node_timeout_s`].
 pub const NODE_TIMEOUT_S: u64 = 60;
 
-fn one() -> usize {
+fn default_max_unavailable() -> usize {
     1
 }
 
-fn node_timeout_s() -> u64 {
+fn default_node_timeout_s() -> u64 {
     NODE_TIMEOUT_S
 }
 
-/// `POST /upgrade`.
+/// Body of `POST /upgrade`, which starts a rolling upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpgradeRequest {
-    /// The release: the path of a program (`RUNTIME=process`), or an image.
+    /// The release to run: the path of a program with `RUNTIME=process`, otherwise an image.
     #[schema(min_length = 1, max_length = 4096)]
     pub release: String,
-    /// Nodes that may be away at a time: 1.
-    #[serde(default = "one")]
+    /// How many nodes may be down at the same time. Only 1 is supported.
+    #[serde(default = "default_max_unavailable")]
     #[schema(minimum = 1, maximum = 1)]
     pub max_unavailable: usize,
-    /// Whether the chain may stop while a validator is restarted. Three validators or fewer cannot be upgraded without.
+    /// Whether the chain may stop while a validator is restarted. A chain with three or fewer
+    /// validators cannot be upgraded otherwise.
     #[serde(default)]
     pub allow_stop: bool,
-    /// Time in which an upgraded node must vote, seconds. Longer where the release converts much data.
-    #[serde(default = "node_timeout_s")]
+    /// Seconds within which an upgraded node must vote. Raise it if the release converts much data.
+    #[serde(default = "default_node_timeout_s")]
     #[schema(minimum = 5, maximum = 86400)]
     pub node_timeout_s: u64,
 }
 
-/// State of an upgrade.
+/// Phase of an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UpgradePhase {
-    /// One node after the other is given the release.
+    /// The nodes are upgraded one after the other.
     Upgrading,
-    /// No further node is given the release until the operator resumes the upgrade.
+    /// No further node is upgraded until the operator resumes the upgrade.
     Paused,
-    /// One node after the other is given the earlier release again.
+    /// The nodes are returned to the earlier release, one after the other.
     RollingBack,
-    /// Every node runs the release.
+    /// Every node runs the new release.
     Completed,
     /// Every node runs the earlier release again.
     RolledBack,
-    /// A node cannot go back to the earlier release, or does not vote with it either. An operator has to act.
+    /// A node cannot return to the earlier release, or does not vote with that release either. An
+    /// operator has to act.
     Halted,
 }
 
@@ -79,12 +81,12 @@ impl UpgradePhase {
         }
     }
 
-    /// Whether an operator who asks for the state of the network wants to know.
+    /// Returns whether `axolotl status` mentions an upgrade that is in this phase.
     pub const fn is_shown(self) -> bool {
         !matches!(self, Self::Completed)
     }
 
-    /// Whether the registry goes on with the upgrade, or its return, by itself.
+    /// Returns whether the registry continues the upgrade or its rollback without an operator.
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Upgrading | Self::RollingBack)
     }
@@ -103,22 +105,23 @@ impl fmt::Display for UpgradePhase {
     }
 }
 
-/// The last upgrade, in `GET /status`.
+/// The latest upgrade, in `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpgradeStatus {
-    /// The release.
+    /// The release to which the nodes are upgraded.
     #[serde(deserialize_with = "crate::text::read")]
     pub release: String,
-    /// Phase.
+    /// Phase of the upgrade.
     pub phase: UpgradePhase,
-    /// Nodes that run the release.
+    /// Number of nodes that run the release.
     pub upgraded: usize,
-    /// Nodes that the registry runs.
+    /// Number of nodes that the registry runs.
     pub nodes: usize,
-    /// The node that is being restarted, or must vote for a while before the next one.
+    /// The node that is being restarted, or that must vote for a while before the next node is
+    /// restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// Why the upgrade was rolled back, or halted.
+    /// Why the upgrade was rolled back or halted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<Notice>,
 }
@@ -132,13 +135,14 @@ impl fmt::Display for UpgradeStatus {
             nodes,
             ..
         } = self;
+
         write!(f, "{phase}: {upgraded} of {nodes} nodes run {release}")?;
         if let Some(node) = &self.node {
             write!(f, "; current node: {node}")?;
         }
-        match &self.fault {
-            Some(fault) => write!(f, "; {fault}"),
-            None => Ok(()),
+        if let Some(fault) = &self.fault {
+            write!(f, "; {fault}")?;
         }
+        Ok(())
     }
 }

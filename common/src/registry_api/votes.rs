@@ -1,4 +1,7 @@
-//! Received votes: the reports of the nodes, and the symptom of a member whose votes do not arrive.
+//! What nodes report about the votes and block proposals of other validators, and the faults that
+//! the registry derives from those reports.
+//!
+//! A validator is *silent* if its votes have stopped arriving while those of the others continue.
 
 use std::{fmt, time::Duration};
 
@@ -10,74 +13,84 @@ use crate::{
     ids::{Height, NodeId},
 };
 
-/// A validator is silent when votes of others have arrived for this time without one of its own. Shorter than the 10
-/// s within which the silence must be shown, by the time that a report and a check take; longer than a restart of the
-/// validator's network.
+/// How long the votes of others must arrive without a vote of a validator before it is silent.
+///
+/// Silence must be visible within 10 s, which includes the time for a report and a check. A restart
+/// of the validator's networking must not count as silence.
 pub const SILENT_AFTER: Duration = Duration::from_secs(8);
-/// A silent validator also is this many decided heights behind with its votes: on an idle chain two empty blocks.
+/// How many decided heights a validator's last vote must also lag behind before it is silent. On an
+/// idle chain these are two empty blocks.
 pub const SILENT_HEIGHTS: u64 = 2;
 
-/// Votes that a node has received of one validator.
+/// The votes that a node has received from one validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VoteReport {
-    /// The validator.
+    /// Key of the validator.
     pub validator: PublicKey,
-    /// Highest height with a vote of the validator, for a block or for nil, received directly or relayed.
+    /// The highest height at which a vote of the validator has arrived, whether for a block or for
+    /// nil, and whether directly or relayed.
     pub height: Height,
-    /// Age of the validator's last vote, or time since the node started to watch if there was none since.
+    /// Age of the validator's last vote. If none has arrived since the node started to watch, the
+    /// time since then.
     pub age_ms: u64,
-    /// For how long votes of others have arrived for greater heights and none of this validator; absent while it
-    /// keeps up.
+    /// For how long other validators' votes for greater heights have arrived without any from this
+    /// validator. Absent while the validator keeps up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_ms: Option<u64>,
 }
 
 impl VoteReport {
-    /// Returns whether the reporter, whose head is given, considers the validator silent.
+    /// Returns whether the reporting node, whose head is at `head`, considers the validator silent.
     pub fn is_silent(&self, head: Height) -> bool {
-        let long = |ms| Duration::from_millis(ms) >= SILENT_AFTER;
-        let above = head.0.checked_sub(self.height.0);
-        self.missing_ms.is_some_and(long) && above.is_some_and(|above| above >= SILENT_HEIGHTS)
+        let is_missing_too_long = self
+            .missing_ms
+            .is_some_and(|ms| Duration::from_millis(ms) >= SILENT_AFTER);
+        let heights_behind = head.0.saturating_sub(self.height.0);
+        is_missing_too_long && heights_behind >= SILENT_HEIGHTS
     }
 }
 
-/// How far a validator is from a node, and how late its votes are there. What is not measured yet is absent.
+/// The network latency from a node to one validator, and how late that validator's votes arrive.
+/// A value is absent until it has been measured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LatencyReport {
-    /// The validator.
+    /// Key of the validator.
     pub validator: PublicKey,
-    /// Round trip, microseconds.
+    /// Round-trip time, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_us: Option<u64>,
-    /// Time between the proposals of the last leader and the validator's prevotes, as they arrive at the node,
-    /// microseconds: the median.
+    /// Median time from the arrival of the last leader's proposals to that of the validator's
+    /// prevotes, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote_us: Option<u64>,
 }
 
-/// Proposals of one validator that a node could not vote for, since the node's process started.
+/// Counts of one validator's block proposals that a node could not vote for, since the node's
+/// process started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProposalFaultReport {
-    /// The proposer.
+    /// Key of the proposer.
     pub validator: PublicKey,
-    /// Blocks that were not valid.
+    /// Number of invalid blocks.
     pub invalid: u64,
-    /// Blocks whose execution did not end within their round.
+    /// Number of blocks whose execution did not end within their round.
     pub not_in_time: u64,
-    /// Blocks that the proposer signed and whose contents did not arrive within their round.
+    /// Number of blocks that the proposer signed, but whose contents did not arrive within their
+    /// round.
     #[serde(default)]
     pub withheld: u64,
 }
 
-/// Faults in one node's proposals that the others report. They are no proof: a reporter may lie, and a slow reporter
+/// Faults that other validators report in one node's block proposals. Each count is the highest
+/// that any of them reports. The counts prove nothing: a reporter may lie, and a slow reporter
 /// considers others slow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProposalFaults {
-    /// Invalid blocks, by the reporter with the highest count.
+    /// Number of invalid blocks.
     pub invalid: u64,
-    /// Blocks whose execution did not end within their round, by the reporter with the highest count.
+    /// Number of blocks whose execution did not end within their round.
     pub not_in_time: u64,
-    /// Signed blocks whose contents did not arrive within their round, by the reporter with the highest count.
+    /// Number of signed blocks whose contents did not arrive within their round.
     #[serde(default)]
     pub withheld: u64,
     /// Validators that report any fault.
@@ -99,13 +112,13 @@ impl fmt::Display for ProposalFaults {
     }
 }
 
-/// Fault of a node that reports in time.
+/// Kind of fault that a node can have although its heartbeats arrive on time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SymptomCode {
-    /// The node is a validator, and its votes do not reach the others.
+    /// The node is a validator, but its votes do not reach the others.
     NotVoting,
-    /// The node signed two conflicting messages, which is proven.
+    /// There is proof that the node signed two conflicting messages.
     Equivocating,
 }
 
@@ -128,19 +141,21 @@ impl fmt::Display for SymptomCode {
     }
 }
 
-/// Fault of a node that reports in time, and the evidence for it.
+/// A fault that a node has although its heartbeats arrive on time, and the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Symptom {
     /// Code of the fault.
     pub code: SymptomCode,
-    /// The fault as text.
+    /// The fault as text, for people.
     #[serde(deserialize_with = "crate::text::read")]
     pub text: String,
-    /// Height of the last vote that any of the reporters received, or of the conflicting messages.
+    /// With `not_voting`, the height of the last vote that any reporter received. With
+    /// `equivocating`, the height of the conflicting messages.
     pub height: Height,
-    /// Age of that vote, or time since the conflict was reported.
+    /// With `not_voting`, the age of the last vote. With `equivocating`, the time since the
+    /// conflict was reported.
     pub age_ms: u64,
-    /// Members that report the fault.
+    /// Validators that report the fault.
     pub reporters: Vec<NodeId>,
 }
 
@@ -149,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_takes_time_and_decided_heights() {
+    fn a_validator_is_silent_only_after_missing_votes_for_enough_time_and_heights() {
         let table = [
             (None, 10, 1_000, false),
             (Some(7_999), 10, 1_000, false),
@@ -171,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_those_of_json() {
+    fn symptom_codes_equal_their_json_names() {
         for code in [SymptomCode::NotVoting, SymptomCode::Equivocating] {
             assert_eq!(serde_json::to_value(code).unwrap(), code.code());
         }

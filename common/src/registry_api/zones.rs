@@ -1,4 +1,4 @@
-//! Zones in `GET /status`.
+//! Zones in `GET /status`. A zone is whatever fails together, such as a machine or a data centre.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,36 +6,40 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::{ids::NodeId, zone::Zone};
 
-/// How the validators are spread over zones, and what the loss of a zone means, counted from the validators that vote now.
+/// How the validators are spread over zones, and what the loss of each zone would cause. Only the
+/// validators that vote now are counted on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZonesStatus {
-    /// Zones that may fail at the same time, whichever they are, while blocks are decided.
+    /// How many zones may fail at the same time, in any combination, without halting the chain.
     pub tolerated: usize,
-    /// Zones with validators, by name. Validators that name no zone count as one, since they may share it.
+    /// The zones that have validators, ordered by name. All validators without a zone count as one
+    /// zone, since they may fail together.
     pub zones: Vec<ZoneStatus>,
 }
 
-/// One zone.
+/// One zone, and what its loss would cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZoneStatus {
-    /// Name; `null` for the validators that name none.
+    /// Name of the zone; `null` for the validators without a zone.
     pub zone: Option<Zone>,
     /// Validators in this zone.
     pub validators: Vec<NodeId>,
-    /// Validators that vote outside of it.
+    /// Number of voting validators outside this zone.
+    #[serde(rename = "left")]
     pub left: usize,
-    /// What its loss means.
+    /// The effect of the zone's loss on the chain.
     pub loss: ZoneLoss,
-    /// Why a person would be needed, and what the registry cannot know.
+    /// Why an operator would be needed, and what the registry cannot know in advance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<Notice>,
 }
 
-/// What the loss of a zone, or of some validators, means; the mildest first.
+/// The effect on the chain of losing a zone or some validators, from the mildest to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ZoneLoss {
-    /// Blocks are decided without a break. The validators are replaced, unless a reason says otherwise.
+    /// Blocks continue without a break. The lost validators are replaced, unless `reasons` says
+    /// otherwise.
     Replacement,
     /// No block is decided until the registry has recovered the quorum by itself.
     Recovery,

@@ -21,7 +21,7 @@ fn directive(number: u64, directive: Directive) -> SignedDirective {
 }
 
 #[test]
-fn the_bytes_are_those_of_the_protocol() {
+fn short_forms_of_records_and_directives_match_their_golden_bytes() {
     let golden = |kind: &[u8], long: &[u8]| {
         let (number, digest) = (5_u64.to_le_bytes(), Hash::sha256(long).0);
         [&b"axolotl/short/1\0"[..], kind, &number, &digest].concat()
@@ -45,7 +45,7 @@ fn the_bytes_are_those_of_the_protocol() {
 }
 
 #[test]
-fn a_signature_in_either_form_fits_one_message_alone() {
+fn a_long_or_short_form_signature_verifies_only_for_the_signed_message() {
     let key = KeyPair::from_seed(&[9; 32]);
     let elsewhere = ChainRef {
         genesis: Hash([0xbb; 32]),
@@ -76,7 +76,7 @@ fn a_signature_in_either_form_fits_one_message_alone() {
 }
 
 #[test]
-fn a_signer_that_lies_about_the_number_gets_no_valid_record() {
+fn a_signature_over_a_short_form_with_the_wrong_record_number_is_invalid() {
     let key = KeyPair::from_seed(&[9; 32]);
     let lie = ShortForm {
         subject: Subject::Record(CHAIN),
@@ -91,7 +91,7 @@ fn a_signer_that_lies_about_the_number_gets_no_valid_record() {
 }
 
 #[test]
-fn a_probe_has_its_size_and_is_no_directive() {
+fn a_signer_probe_has_the_requested_size_and_does_not_decode_as_a_directive() {
     let probe = SignedDirective::probe_bytes(5_000);
     assert_eq!(probe.len(), 5_000);
     let content = &mut probe.strip_prefix(domain::DIRECTIVE).unwrap();

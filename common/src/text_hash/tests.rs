@@ -5,7 +5,7 @@ fn text(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn it_is_sha_256_however_the_text_is_cut() {
+fn the_hash_equals_sha_256_wherever_the_text_is_split() {
     for length in 0..300 {
         let text = text(length);
         let expected = Hash::sha256(&text);
@@ -21,7 +21,7 @@ fn it_is_sha_256_however_the_text_is_cut() {
 }
 
 #[test]
-fn another_end_or_beginning_has_another_hash() {
+fn a_changed_suffix_or_midstate_changes_the_hash_and_an_impossible_one_is_refused() {
     let text = text(200);
     let mut hasher = TextHasher::default();
     hasher.update(&text[..150]);

@@ -49,7 +49,7 @@ fn rekeyed(old: &EpochRecord, owner: u8, signer: Option<&Appointment>) -> EpochR
 }
 
 #[test]
-fn an_appointment_needs_a_charter_a_supermajority_and_a_near_generation() {
+fn an_appointment_needs_a_charter_a_supermajority_and_a_bounded_generation_step() {
     let old = chartered();
     assert!(holds(&old, &appoint(&old, 1, &[1, 2, 3])));
     assert!(!holds(&genesis(), &appoint(&old, 1, &[1, 2, 3, 4])));
@@ -62,7 +62,7 @@ fn an_appointment_needs_a_charter_a_supermajority_and_a_near_generation() {
 }
 
 #[test]
-fn with_offline_keys_both_bodies_sign() {
+fn with_offline_keys_an_appointment_needs_both_the_owners_and_the_key_holders() {
     let (old, offline) = (
         chartered(),
         Some(OfflineKeys {
@@ -93,7 +93,7 @@ fn with_offline_keys_both_bodies_sign() {
 }
 
 #[test]
-fn an_appointment_outlasts_a_swap_but_only_an_anchor_outlasts_its_owners() {
+fn an_appointment_survives_a_validator_swap_but_a_change_of_owners_only_if_anchored() {
     let old = chartered();
     let appointment = appoint(&old, 1, &[1, 2, 3]);
     let mut swapped = next(&old);
@@ -119,7 +119,7 @@ fn an_appointment_outlasts_a_swap_but_only_an_anchor_outlasts_its_owners() {
 }
 
 #[test]
-fn only_the_owners_change_the_charter() {
+fn a_charter_change_needs_the_owners_approval_and_must_leave_a_valid_charter() {
     let old = chartered();
     let edits: [fn(&mut Charter); 2] = [
         |charter| charter.fault_model = FaultModel::Byzantine,
@@ -161,7 +161,7 @@ fn only_the_owners_change_the_charter() {
 }
 
 #[test]
-fn a_node_follows_only_owners_whom_their_predecessors_approved() {
+fn a_node_accepts_new_owners_only_if_the_previous_owners_approved_them() {
     let first = rekeyed(&chartered(), 5, None);
     let second = rekeyed(&next(&first), 6, None);
     for (approvers, expected) in [([1, 2, 5], 2), ([1, 2, 4], 1)] {
@@ -174,7 +174,7 @@ fn a_node_follows_only_owners_whom_their_predecessors_approved() {
 }
 
 #[test]
-fn promises_lapse_with_the_first_block_of_later_owners() {
+fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
     let (old, start) = (chartered(), |counter| RegistryStart {
         counter,
         id: StartId([1; 16]),
@@ -299,7 +299,7 @@ fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them
 }
 
 #[test]
-fn a_revocation_bars_only_a_node_of_that_owner() {
+fn a_revocation_bars_a_node_only_if_it_belonged_to_the_revoking_owner() {
     let (mut record, node) = (chartered(), key(7).public());
 
     owned(&mut record).owners[0]

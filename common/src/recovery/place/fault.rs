@@ -1,4 +1,4 @@
-//! Why a record or draft has no place on a chain.
+//! The reasons for which a chain rejects a record or a draft.
 
 use super::super::{Ballot, DraftError, RestartFault};
 use crate::{
@@ -7,17 +7,18 @@ use crate::{
     owners::OwnerFault,
 };
 
-/// Why a record or draft has no place on a chain. The chain is unchanged.
+/// Why a chain rejects a record or a draft. The chain is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misplaced {
-    /// The record is not signed by the authority, or is no recovery or forced record: the peer that passed it on is
-    /// at fault.
+    /// The record has the wrong kind or size, or lacks the authority's signature. The peer that
+    /// relayed it is at fault.
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
     /// The record does not follow from its statements, or does not fit this chain.
     #[error(transparent)]
     Void(#[from] Void),
-    /// The chain does not reach the base, or the adopted block is not available: sync, or fetch the block.
+    /// The chain does not reach the base, or the adopted block is not available. The node must
+    /// sync, or fetch the block.
     #[error("its base is block {base}, the head is block {head}")]
     Behind {
         /// Height of the base.
@@ -25,20 +26,21 @@ pub enum Misplaced {
         /// Height of the head.
         head: Height,
     },
-    /// The given block is not the adopted one, or cannot be executed: the fault of the peer that provided it, or of
-    /// this node.
+    /// The given block is not the adopted one, or cannot be executed. Either the peer that provided
+    /// the block is at fault, or this node is.
     #[error("the adopted block: {0}")]
     Block(#[from] BlockFault),
-    /// The chain holds another block at the base, or blocks above it, and everything else about the record is valid.
-    /// For a signed record: the process must end and keep its data directory, and the conflict must be published.
+    /// The record is otherwise valid, but the chain holds another block at the base, or blocks
+    /// above it. If the record is signed, the process must publish the conflict, keep its data
+    /// directory and exit.
     #[error(transparent)]
     Conflict(#[from] Conflict),
 }
 
-/// Faults of a signed record that do not depend on the chain.
+/// Faults of a signed record that do not depend on the chain's blocks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedRecord {
-    /// The record is of another kind, or lacks a handover.
+    /// The record is not a recovery, forced or restart record, or lacks a handover.
     #[error("a {0:?} record has no handover")]
     Kind(RecordKind),
     /// The record is too large.
@@ -49,7 +51,7 @@ pub enum MalformedRecord {
     Signature,
 }
 
-/// Why a record or draft does not fit a chain that holds its base.
+/// Why a record or draft is invalid in itself, or on this chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Void {
     /// The draft is too large.
@@ -61,7 +63,7 @@ pub enum Void {
     /// The draft's record is or was in force.
     #[error("it is already in force")]
     InForce,
-    /// The record is of another kind, or hands nothing over.
+    /// The record is of the wrong kind, or lacks a handover.
     #[error("it has no handover")]
     Kind,
     /// A later epoch, or another one of the same number, is in force.
@@ -72,7 +74,7 @@ pub enum Void {
         /// The epoch in force.
         in_force: Epoch,
     },
-    /// The number is further above the epoch in force than any registry comes.
+    /// The number is further above the epoch in force than an honest registry ever goes.
     #[error(
         "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
     )]
@@ -88,7 +90,7 @@ pub enum Void {
     /// The members do not form a validator set.
     #[error(transparent)]
     Members(#[from] MembersFault),
-    /// The record succeeds another epoch.
+    /// The record does not succeed the epoch that is in force after its base.
     #[error("it does not succeed epoch {epoch}, which is in force after block {base}")]
     Predecessor {
         /// The epoch that the record should succeed.
@@ -99,7 +101,7 @@ pub enum Void {
     /// The record does not follow from its statements, or too few nodes staged it.
     #[error(transparent)]
     Draft(#[from] DraftError),
-    /// Too few holders of offline keys, or too few owners of seats, accepted the loss.
+    /// Too few holders of offline keys, or too few owners of seats, accepted data loss.
     #[error("too few holders of offline keys or owners accepted data loss in epoch {epoch}")]
     NotAccepted {
         /// The epoch that lost its quorum.
@@ -108,7 +110,7 @@ pub enum Void {
     /// The record of a restart is refused.
     #[error(transparent)]
     Restart(#[from] RestartFault),
-    /// The statements are of an epoch that does not govern the block above their head.
+    /// The statements are not of the epoch that votes on the block above their head.
     #[error(
         "its statements are from epoch {stated}, but block {height} belongs to epoch {governing}"
     )]
@@ -117,7 +119,7 @@ pub enum Void {
         stated: Epoch,
         /// Height above the highest head among the statements.
         height: Height,
-        /// The epoch that governs it.
+        /// The epoch that votes on that height.
         governing: Epoch,
     },
 }
@@ -134,7 +136,7 @@ pub enum BlockFault {
         /// The ledger's explanation, for people.
         detail: String,
     },
-    /// The block is another one.
+    /// The block is not the one that the record adopts.
     #[error("its hash is {found}, the record names {named}")]
     Hash {
         /// Hash of the block.
@@ -142,14 +144,14 @@ pub enum BlockFault {
         /// Hash of the adopted block.
         named: Hash,
     },
-    /// The block is not valid, by its execution.
+    /// Execution shows that the block is invalid.
     #[error("{detail}")]
     Invalid {
         /// The ledger's explanation, for people.
         detail: String,
     },
-    /// The block carries another planned record than a statement says.
-    #[error("it carries {}, a statement says {}", name(.found), name(.stated))]
+    /// A statement is wrong about which planned record the block carries.
+    #[error("it carries {}, a statement says {}", describe_record(.found), describe_record(.stated))]
     Carries {
         /// Epoch of the record that the block carries.
         found: Option<Epoch>,
@@ -169,7 +171,7 @@ pub enum Conflict {
     Fork {
         /// Height of the base.
         height: Height,
-        /// Hash of the base.
+        /// Hash of the base, as the record names it.
         named: Hash,
         /// Hash of the chain's block.
         found: Hash,
@@ -187,20 +189,20 @@ pub enum Conflict {
     },
 }
 
-fn name(epoch: &Option<Epoch>) -> String {
+fn describe_record(epoch: &Option<Epoch>) -> String {
     epoch.map_or("no record".into(), |epoch| {
         format!("the record of epoch {epoch}")
     })
 }
 
 impl Misplaced {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Malformed(MalformedRecord::Kind(_)) => "record_kind",
             Self::Malformed(MalformedRecord::Size(_)) => "record_size",
             Self::Malformed(MalformedRecord::Signature) => "record_signature",
-            Self::Void(void) => void.code(),
+            Self::Void(fault) => fault.code(),
             Self::Behind { .. } => "behind",
             Self::Block(BlockFault::Size(_)) => "block_size",
             Self::Block(BlockFault::Undecodable { .. }) => "block_undecodable",
@@ -214,7 +216,7 @@ impl Misplaced {
 }
 
 impl Void {
-    /// Stable name, for metrics and logs.
+    /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Size(_) => "draft_size",
@@ -230,12 +232,13 @@ impl Void {
             Self::Draft(DraftError::Owners(_)) => "owners",
             Self::Draft(_) => "statements",
             Self::NotAccepted { .. } => "loss_not_accepted",
-            Self::Restart(why) => why.code(),
+            Self::Restart(fault) => fault.code(),
             Self::Governing { .. } => "governing",
         }
     }
 
-    /// Returns whether the fault lies outside the authority's signature, where a peer can cause it in a genuine record.
+    /// Returns whether the fault is in a part that the authority's signature does not cover. A peer
+    /// can cause such a fault by tampering with a genuine record.
     pub fn is_in_unsigned_part(&self) -> bool {
         matches!(
             self,
@@ -248,22 +251,23 @@ impl Void {
         )
     }
 
-    /// Returns whether no registry signs a record with this fault, whatever the chain on which it is judged: then the
-    /// authority's key is in other hands, or its chain was started again elsewhere.
+    /// Returns whether an honest registry never signs a record with this fault, whatever the state
+    /// of this node's chain. If so, the authority key is stolen, or the chain was restarted
+    /// elsewhere.
     pub fn accuses_authority(&self) -> bool {
         match self {
             Self::Jump { .. } | Self::Expiry | Self::Members(_) | Self::NotAccepted { .. } => true,
-            Self::Draft(why) => why.accuses_authority(),
-            Self::Restart(why) => *why != RestartFault::Alone,
+            Self::Draft(fault) => fault.accuses_authority(),
+            Self::Restart(fault) => *fault != RestartFault::Alone,
             _ => false,
         }
     }
 }
 
-/// Why a record or draft was not placed.
+/// Why the validation of a record or draft failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError<E> {
-    /// The record has no place on the chain.
+    /// The chain rejects the record.
     #[error(transparent)]
     Misplaced(Misplaced),
     /// The store failed.
@@ -271,13 +275,14 @@ pub enum PlaceError<E> {
     Storage(E),
 }
 
-macro_rules! reasons {
+/// Lets `?` convert each kind of rejection directly into a [`PlaceError`].
+macro_rules! impl_from_rejection {
     ($($reason:ty),*) => {$(
         impl<E> From<$reason> for PlaceError<E> {
-            fn from(why: $reason) -> Self {
-                Self::Misplaced(why.into())
+            fn from(reason: $reason) -> Self {
+                Self::Misplaced(reason.into())
             }
         }
     )*};
 }
-reasons!(Misplaced, MalformedRecord, Void, BlockFault, Conflict);
+impl_from_rejection!(Misplaced, MalformedRecord, Void, BlockFault, Conflict);

@@ -103,7 +103,7 @@ fn refused(
 }
 
 #[test]
-fn what_follows_from_its_statements_has_a_place() {
+fn a_draft_or_record_that_matches_its_statements_is_accepted() {
     let plain = draft(&[1, 2, 5, 6], None);
     assert_eq!(refused(H, &plain, None), (None, None));
     let adopting = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &[1, 2, 3])));
@@ -118,7 +118,7 @@ fn what_follows_from_its_statements_has_a_place() {
 }
 
 #[test]
-fn each_reason_has_its_code() {
+fn each_fault_in_a_draft_or_record_is_rejected_with_its_error_code() {
     type Change = fn(&mut EpochRecord);
     let table: [(&str, Change); 10] = [
         ("number", |draft| draft.number = Epoch(0)),
@@ -154,7 +154,7 @@ fn each_reason_has_its_code() {
 /// The authority's signature alone, which may be a thief's, stops nobody: only a record with everything else in order
 /// is a conflict.
 #[test]
-fn a_conflict_is_found_last() {
+fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
     let good = draft(&[1, 2, 5, 6], None);
     let alone = |change: fn(&mut EpochRecord)| {
         let mut draft = good.clone();
@@ -182,7 +182,7 @@ fn a_conflict_is_found_last() {
 
 /// Anybody can copy the prevotes for a block, and claim that it carries a planned record which this chain lacks.
 #[test]
-fn a_lock_alone_proves_no_conflict() {
+fn a_record_whose_lock_names_an_unknown_planned_epoch_is_rejected_without_a_conflict() {
     let mut carrying = lock(0, 0, A, &[1, 2, 3]);
     carrying.carries = Some(Epoch(1));
     let mut adopting = draft(&[1, 2, 5, 6], Some(carrying));
@@ -195,7 +195,7 @@ fn a_lock_alone_proves_no_conflict() {
 }
 
 #[test]
-fn a_record_needs_its_authority_and_those_who_staged_it() {
+fn a_record_without_the_authority_signature_or_enough_acknowledgements_is_rejected() {
     let good = || draft(&[1, 2, 5, 6], None);
     let mut stranger = sign(good(), &[1, 2, 5]);
     stranger.record.members[3] = member(9);
@@ -216,7 +216,7 @@ fn a_record_needs_its_authority_and_those_who_staged_it() {
 }
 
 #[test]
-fn an_adopted_block_must_be_the_one_and_valid() {
+fn a_record_is_rejected_if_its_adopted_block_is_missing_different_or_invalid() {
     let mut adopting = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &[1, 2, 3])));
     for (expected, block) in [
         ("behind", None),
@@ -236,7 +236,7 @@ fn an_adopted_block_must_be_the_one_and_valid() {
 }
 
 #[test]
-fn a_draft_gives_way_to_one_of_a_higher_ballot_and_is_of_a_bounded_size() {
+fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
     let mut good = draft(&[1, 2, 5, 6], None);
     let staged = |draft: &EpochRecord, ballots| {
         let placed = with(H, |view| place_draft(view, ballots, draft, None, &Ledger));
@@ -326,7 +326,7 @@ fn place_with_offline_keys(head: Height, signed: &SignedRecord) -> Option<&'stat
 }
 
 #[test]
-fn a_restart_has_its_place_on_the_last_block_with_new_validators() {
+fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
     let place = |head, signed: &SignedRecord| {
         with(head, |view| code(place_record(view, signed, None, &Ledger)))
     };
@@ -361,7 +361,7 @@ fn a_restart_has_its_place_on_the_last_block_with_new_validators() {
 }
 
 #[test]
-fn holders_of_offline_keys_answer_for_a_restart() {
+fn a_restart_needs_the_approval_of_offline_keys_and_then_conflicts_with_a_longer_chain() {
     let mut signed = restart(|_| {});
     let hash = signed.record.hash(&CHAIN);
     let approval = |seed| Approval::new(&CHAIN, &Decision::Record { hash }, &key(seed));

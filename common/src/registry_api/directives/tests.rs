@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_largest_list_of_peers_fits_its_bound() {
+fn the_largest_peers_directive_just_fits_its_size_limit() {
     let authority = KeyPair::from_seed(&[1; 32]);
     let address = "x".repeat(MAX_PEER_ADDRESS_BYTES);
     let entry = |_| PeerEntry {
