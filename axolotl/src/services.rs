@@ -106,9 +106,12 @@ fn start<S: Service>(
             let names = settings::environment()
                 .into_keys()
                 .map(|name| name.to_string_lossy().into_owned());
-            let unread = variables::unread(names.collect(), S::ROLE.name(), &help, |name| {
-                sources.catalogue.has(S::ROLE, name)
-            });
+            let unread = variables::unused_variable_warnings(
+                names.collect(),
+                S::ROLE.name(),
+                &help,
+                |name| sources.catalogue.has(S::ROLE, name),
+            );
             drop(settings);
             return Ok(run(config, &unread));
         }

@@ -26,8 +26,8 @@ use crate::{
     ids::{ChainRef, Epoch, Hash},
     membership::{RecordKind, SignedRecord, ValidatorSet},
     mutant,
-    owners::{Charter, MAX_OWNERS, Ownership, deciders},
-    recovery::{Sets, adopting_set, witnesses},
+    owners::{Charter, MAX_OWNERS, Ownership, deciding_owners},
+    recovery::{ValidatorSets, count_acknowledgements, voters_of_adopted_block},
 };
 
 /// Limit on the offline keys of a chain. More people than this cannot practically sign together.
@@ -128,7 +128,7 @@ pub enum OfflineKeysFault {
     Count(usize),
     /// A key is listed twice.
     #[error("{0} is listed twice")]
-    Twice(PublicKey),
+    Duplicate(PublicKey),
     /// The threshold is unreachable, or so low that two groups could approve conflicting decisions.
     #[error(
         "threshold {threshold} of {keys} keys, expected more than half of them and at most all"
@@ -165,7 +165,7 @@ impl OfflineKeys {
 
         for (index, key) in self.keys.iter().enumerate() {
             if self.keys[..index].contains(key) {
-                return Err(OfflineKeysFault::Twice(*key));
+                return Err(OfflineKeysFault::Duplicate(*key));
             }
         }
 
@@ -180,7 +180,12 @@ impl OfflineKeys {
     }
 
     /// Returns whether enough holders have approved a decision.
-    pub fn approve(&self, chain: &ChainRef, decision: &Decision, approvals: &[Approval]) -> bool {
+    pub fn have_approved(
+        &self,
+        chain: &ChainRef,
+        decision: &Decision,
+        approvals: &[Approval],
+    ) -> bool {
         let has_approved = |key: &&PublicKey| {
             approvals
                 .iter()
@@ -275,22 +280,22 @@ pub struct Authority {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
     /// The authority of generation 0; without it the validators never change.
-    pub first: Option<PublicKey>,
+    pub genesis_key: Option<PublicKey>,
     /// The offline keys.
-    pub offline: Option<OfflineKeys>,
+    pub offline_keys: Option<OfflineKeys>,
 }
 
 impl Authorities {
     /// Returns the authority that an appointment names, or that of the genesis if there is no
     /// appointment. Returns `None` if the chain has no authority, or if the appointment is not
     /// valid under these `owners`.
-    pub fn appointed(
+    pub fn appointed_authority(
         &self,
         chain: &ChainRef,
         owners: Option<&Ownership>,
         appointment: Option<&Appointment>,
     ) -> Option<Authority> {
-        let genesis_key = self.first?;
+        let genesis_key = self.genesis_key?;
         let Some(appointment) = appointment else {
             return Some(Authority {
                 generation: 0,
@@ -310,7 +315,8 @@ impl Authorities {
     ) -> bool {
         let authority = appointment.authority();
         let approvals = &appointment.approvals;
-        let offline_approval = || self.approve(chain, &appointment.decision(), approvals);
+        let offline_approval =
+            || self.offline_keys_approve(chain, &appointment.decision(), approvals);
 
         let charter = owners.and_then(|owners| owners.charter.as_ref());
         let Some((owners, charter)) = owners.zip(charter) else {
@@ -341,7 +347,7 @@ impl Authorities {
         signed: &SignedRecord,
     ) -> Option<Authority> {
         let appointment = signed.appointment.as_deref();
-        let authority = self.appointed(chain, owners, appointment)?;
+        let authority = self.appointed_authority(chain, owners, appointment)?;
 
         // A record with a charter must anchor its own signer. Recovery and forced records are
         // exempt, so that a newly appointed authority can sign the draft of the previous one.
@@ -367,7 +373,7 @@ impl Authorities {
     pub fn signer_among(
         &self,
         chain: &ChainRef,
-        sets: &Sets,
+        sets: &ValidatorSets,
         signed: &SignedRecord,
     ) -> Option<Authority> {
         let record = &signed.record;
@@ -383,7 +389,7 @@ impl Authorities {
         }
 
         // Try the owners from before the adopted block.
-        let old_set = adopting_set(chain, sets, record)?;
+        let old_set = voters_of_adopted_block(chain, sets, record)?;
         if let Some(authority) = self.signer(chain, old_set.ownership(), signed) {
             return Some(authority);
         }
@@ -391,10 +397,10 @@ impl Authorities {
         // Try the owners from after the adopted block, which the record itself names. Anybody can
         // write owners into a record, so old validators must vouch for them: a validator
         // acknowledges a draft only after it has compared these owners with the block's.
-        let acknowledgement_count = witnesses(chain, signed, old_set);
+        let acknowledgement_count = count_acknowledgements(chain, signed, old_set);
         let is_vouched_for = match record.kind {
             RecordKind::Forced => {
-                acknowledgement_count > 0 && self.consent_to(chain, signed, old_set)
+                acknowledgement_count > 0 && self.has_data_loss_consent(chain, signed, old_set)
             }
             _ => acknowledgement_count > old_set.rule().byzantine_faults(old_set.len()),
         };
@@ -410,13 +416,19 @@ impl Authorities {
     /// It may not stop a validator on a chain with offline keys or owners. A thief of the authority
     /// key could otherwise silence a validator, and take its seat without the change delay.
     pub fn may_stop(&self, node: &PublicKey, validators: &ValidatorSet) -> bool {
-        let are_validators_protected = self.offline.is_some() || validators.ownership().is_some();
+        let are_validators_protected =
+            self.offline_keys.is_some() || validators.ownership().is_some();
         !(are_validators_protected && validators.contains(node))
     }
 
     /// Returns whether a record that ends the epoch of `lost` has the consent to data loss that it
     /// needs. Only a forced record needs any; see [`Self::accepts_loss`].
-    pub fn consent_to(&self, chain: &ChainRef, signed: &SignedRecord, lost: &ValidatorSet) -> bool {
+    pub fn has_data_loss_consent(
+        &self,
+        chain: &ChainRef,
+        signed: &SignedRecord,
+        lost: &ValidatorSet,
+    ) -> bool {
         signed.record.kind != RecordKind::Forced
             || self.accepts_loss(chain, lost, &signed.approvals)
     }
@@ -463,7 +475,7 @@ impl Authorities {
         decision: &Decision,
         approvals: &[Approval],
     ) -> bool {
-        let holders_approve = self.approve(chain, decision, approvals) != Some(false);
+        let holders_approve = self.offline_keys_approve(chain, decision, approvals) != Some(false);
         let owners_approve = set
             .ownership()
             .is_none_or(|owners| owners.check_approvals(chain, decision, approvals).is_ok());
@@ -484,12 +496,12 @@ impl Authorities {
         offered: &[Approval],
     ) -> Vec<Approval> {
         let members = signed.record.members.iter().chain(validators.members());
-        let holders = self.offline.iter().flat_map(|offline| &offline.keys);
+        let holders = self.offline_keys.iter().flat_map(|offline| &offline.keys);
         let mut missing_signers: BTreeSet<_> = members
             .map(|member| &member.public_key)
             .chain(holders)
             .collect();
-        if let Some(ownership) = deciders(validators, &signed.record) {
+        if let Some(ownership) = deciding_owners(validators, &signed.record) {
             missing_signers.extend(ownership.owners.iter().map(|owner| &owner.key));
         }
         for approval in &signed.approvals {
@@ -509,14 +521,14 @@ impl Authorities {
 
     /// Returns whether enough holders of offline keys have approved a decision, or `None` if the
     /// chain has no offline keys.
-    pub fn approve(
+    pub fn offline_keys_approve(
         &self,
         chain: &ChainRef,
         decision: &Decision,
         approvals: &[Approval],
     ) -> Option<bool> {
-        let offline = self.offline.as_ref()?;
-        Some(offline.approve(chain, decision, approvals))
+        let offline = self.offline_keys.as_ref()?;
+        Some(offline.have_approved(chain, decision, approvals))
     }
 }
 
@@ -554,7 +566,7 @@ mod tests {
             let accepted = (0..=5).filter(|threshold| offline(&seeds, *threshold).check().is_ok());
             assert_eq!(accepted.collect::<Vec<_>>(), good, "{keys} keys");
         }
-        let twice = OfflineKeysFault::Twice(key(1).public());
+        let twice = OfflineKeysFault::Duplicate(key(1).public());
         assert_eq!(offline(&[1, 2, 1], 2).check(), Err(twice));
         assert_eq!(offline(&[], 0).check(), Err(OfflineKeysFault::Count(0)));
         let many: Vec<u8> = (1..=17).collect();
@@ -565,23 +577,23 @@ mod tests {
     fn a_decision_needs_as_many_holders_as_the_threshold() {
         let offline = offline(&[1, 2, 3], 2);
         let approved =
-            |seeds: &[u8]| offline.approve(&CHAIN, &DECISION, &approvals(&DECISION, seeds));
+            |seeds: &[u8]| offline.have_approved(&CHAIN, &DECISION, &approvals(&DECISION, seeds));
         assert!(approved(&[1, 3]) && approved(&[1, 2, 3]));
         assert!(!approved(&[1]) && !approved(&[1, 1]) && !approved(&[1, 9]));
         let other = Decision::DataLoss { epoch: Epoch(4) };
-        assert!(!offline.approve(&CHAIN, &other, &approvals(&DECISION, &[1, 2])));
+        assert!(!offline.have_approved(&CHAIN, &other, &approvals(&DECISION, &[1, 2])));
         let elsewhere = ChainRef {
             id: ChainId(8),
             ..CHAIN
         };
-        assert!(!offline.approve(&elsewhere, &DECISION, &approvals(&DECISION, &[1, 2])));
+        assert!(!offline.have_approved(&elsewhere, &DECISION, &approvals(&DECISION, &[1, 2])));
     }
 
     #[test]
     fn without_owners_an_appointment_is_valid_only_if_enough_offline_keys_approve_it() {
         let authorities = Authorities {
-            first: Some(key(9).public()),
-            offline: Some(offline(&[1, 2, 3], 2)),
+            genesis_key: Some(key(9).public()),
+            offline_keys: Some(offline(&[1, 2, 3], 2)),
         };
         let appoint = |generation, seeds: &[u8]| {
             let mut appointment = Appointment {
@@ -593,7 +605,7 @@ mod tests {
             appointment
         };
         let generation = |appointment: Option<&Appointment>| {
-            let authority = authorities.appointed(&CHAIN, None, appointment);
+            let authority = authorities.appointed_authority(&CHAIN, None, appointment);
             authority.map(|authority| authority.generation)
         };
         assert_eq!(generation(None), Some(0));
@@ -609,11 +621,11 @@ mod tests {
             "another number was approved"
         );
         let without = Authorities {
-            offline: None,
+            offline_keys: None,
             ..authorities.clone()
         };
         assert_eq!(
-            without.appointed(&CHAIN, None, Some(&appoint(1, &[1, 2]))),
+            without.appointed_authority(&CHAIN, None, Some(&appoint(1, &[1, 2]))),
             None
         );
     }

@@ -53,7 +53,7 @@ impl BlockRanges {
     }
 
     /// Returns the range that contains a height.
-    pub fn around(&self, height: Height) -> Option<RangeInclusive<u64>> {
+    pub fn range_containing(&self, height: Height) -> Option<RangeInclusive<u64>> {
         let index = self.0.partition_point(|[_, last]| *last < height);
         let [first, last] = self.0.get(index)?;
         (*first <= height).then_some(first.0..=last.0)
@@ -61,18 +61,18 @@ impl BlockRanges {
 
     /// Returns whether the set has a height.
     pub fn contains(&self, height: Height) -> bool {
-        self.around(height).is_some()
+        self.range_containing(height).is_some()
     }
 
     /// Returns the heights that are in either set.
     #[must_use]
-    pub fn with(&self, other: &Self) -> Self {
+    pub fn union(&self, other: &Self) -> Self {
         [&self.0[..], &other.0[..]].concat().into()
     }
 
     /// Returns the heights that are in both sets.
     #[must_use]
-    pub fn within(&self, other: &Self) -> Self {
+    pub fn intersection(&self, other: &Self) -> Self {
         self.without(&self.without(other))
     }
 
@@ -117,7 +117,7 @@ impl BlockRanges {
 
         let excess_ranges = self.0.len().saturating_sub(max_ranges);
         gaps.truncate(excess_ranges);
-        self.with(&gaps.into())
+        self.union(&gaps.into())
     }
 }
 
@@ -215,8 +215,8 @@ mod tests {
             assert!(coarse.iter().count() <= 2 && ranges.without(&coarse).is_empty());
             for (other, other_set) in (0..128).map(subset) {
                 let both = |set: BTreeSet<Height>| BlockRanges::from_iter(set);
-                assert_eq!(ranges.with(&other), both(&set | &other_set));
-                assert_eq!(ranges.within(&other), both(&set & &other_set));
+                assert_eq!(ranges.union(&other), both(&set | &other_set));
+                assert_eq!(ranges.intersection(&other), both(&set & &other_set));
                 assert_eq!(ranges.without(&other), both(&set - &other_set));
             }
         }
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(Vec::from_iter(ranges.iter()), [1..=3, 9..=most]);
         assert!(ranges.without(&ranges).is_empty());
         assert_eq!(
-            ranges.with(&BlockRanges::of(Height(0), Height(9))).count(),
+            ranges.union(&BlockRanges::of(Height(0), Height(9))).count(),
             most + 1
         );
     }

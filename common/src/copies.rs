@@ -39,7 +39,7 @@ impl<H> Copies<H> {
     }
 
     /// Returns the blocks that have at least one copy.
-    pub fn held(&self) -> BlockRanges {
+    pub fn held_blocks(&self) -> BlockRanges {
         let ranges = self.holders.iter().flat_map(|(_, blocks)| blocks.iter());
         let bounds = ranges.map(|range| [Height(*range.start()), Height(*range.end())]);
         Vec::from_iter(bounds).into()
@@ -48,19 +48,19 @@ impl<H> Copies<H> {
     /// Returns those of `blocks` that have no copy. If `blocks` are those of a holder that is not
     /// counted here, that holder has the last copy of the result and must not be deleted.
     pub fn missing(&self, blocks: &BlockRanges) -> BlockRanges {
-        blocks.without(&self.held())
+        blocks.without(&self.held_blocks())
     }
 
     /// Returns those of `blocks` that have fewer than `needed` copies.
-    pub fn scarce(&self, blocks: &BlockRanges, needed: usize) -> BlockRanges {
+    pub fn under_replicated(&self, blocks: &BlockRanges, needed: usize) -> BlockRanges {
         // `at_least[n]` are the blocks of which the holders so far have n or more copies.
         let mut at_least = vec![BlockRanges::default(); needed + 1];
         at_least[0] = blocks.clone();
         for (_, held) in &self.holders {
             // Go from high counts to low ones, so that this holder adds only one copy of a block.
             for count in (1..=needed).rev() {
-                let gained = at_least[count - 1].within(held);
-                at_least[count] = at_least[count].with(&gained);
+                let gained = at_least[count - 1].intersection(held);
+                at_least[count] = at_least[count].union(&gained);
             }
         }
 
@@ -73,7 +73,9 @@ impl<H> Copies<H> {
     /// A block is verified by the parent hash in the block above it. So nothing below a gap can be
     /// restored, even if it has a copy.
     pub fn oldest_restorable(&self, end: Height) -> Option<Height> {
-        self.held().around(end).map(|run| Height(*run.start()))
+        self.held_blocks()
+            .range_containing(end)
+            .map(|run| Height(*run.start()))
     }
 
     /// Returns the holders that have every one of `blocks`.
@@ -88,7 +90,7 @@ impl<H> Copies<H> {
     pub fn holders_of_any<'a>(&'a self, blocks: &'a BlockRanges) -> impl Iterator<Item = &'a H> {
         self.holders
             .iter()
-            .filter(|(_, held)| !blocks.within(held).is_empty())
+            .filter(|(_, held)| !blocks.intersection(held).is_empty())
             .map(|(holder, _)| holder)
     }
 }
@@ -102,8 +104,8 @@ pub fn shared_blocks(
     holder_timelines: &Timelines,
     blocks: &BlockRanges,
 ) -> BlockRanges {
-    match chain_timelines.shared_with(holder_timelines) {
-        Some(last_shared) => blocks.within(&BlockRanges::of(Height(0), last_shared)),
+    match chain_timelines.last_shared_height(holder_timelines) {
+        Some(last_shared) => blocks.intersection(&BlockRanges::of(Height(0), last_shared)),
         None => blocks.clone(),
     }
 }
@@ -137,7 +139,10 @@ mod tests {
 
             assert_eq!(copies.missing(&all), with_fewer_than(1));
             for needed in 0..=4 {
-                assert_eq!(copies.scarce(&all, needed), with_fewer_than(needed));
+                assert_eq!(
+                    copies.under_replicated(&all, needed),
+                    with_fewer_than(needed)
+                );
             }
             for end in 0..4 {
                 let downwards = (0..=end).rev().map(Height);

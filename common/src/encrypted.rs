@@ -24,7 +24,8 @@ const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
 /// How much longer the encrypted data is than the plaintext.
-const ADDED_BYTES: usize = MAGIC.len() + 1 + SALT_BYTES + NONCE_BYTES + TAG_BYTES + CHECKSUM_BYTES;
+const OVERHEAD_BYTES: usize =
+    MAGIC.len() + 1 + SALT_BYTES + NONCE_BYTES + TAG_BYTES + CHECKSUM_BYTES;
 
 /// log2 of scrypt's N. With r = 8 and p = 3 this is as strong as OWASP's minimum, but takes 32 MiB
 /// instead of 128, which matters because registries run in small containers. The parameters are
@@ -35,19 +36,19 @@ const SCRYPT_P: u32 = 3;
 
 /// What is encrypted. Data that was encrypted for one purpose cannot be decrypted for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum EncryptionPurpose {
     /// The seed of a secret key.
     Key,
     /// A backup of a registry.
-    BackUp,
+    Backup,
 }
 
-impl Purpose {
+impl EncryptionPurpose {
     /// Returns the associated data, which the cipher authenticates together with the ciphertext.
     fn domain(self) -> &'static [u8] {
         match self {
             Self::Key => b"axolotl/encrypted-key/1\0",
-            Self::BackUp => b"axolotl/back-up/1\0",
+            Self::Backup => b"axolotl/back-up/1\0",
         }
     }
 }
@@ -57,16 +58,16 @@ impl Purpose {
 pub enum DecryptError {
     /// The data was not encrypted by this program.
     #[error("it was not encrypted by this program")]
-    Foreign,
+    UnknownFormat,
     /// A newer release wrote the data, in this version of the format.
     #[error("it has version {0}, this binary supports {VERSION}; use a newer release")]
-    Newer(u8),
+    NewerVersion(u8),
     /// The data is truncated, or its checksum does not match.
     #[error("it is damaged; take another copy")]
     Damaged,
     /// The checksum matches, but the authentication tag does not.
     #[error("the password is wrong")]
-    Password,
+    WrongPassword,
 }
 
 /// Returns the cipher whose key scrypt derives from the password and the salt.
@@ -80,12 +81,12 @@ fn derive_cipher(password: &str, salt: &[u8; SALT_BYTES]) -> XChaCha20Poly1305 {
 }
 
 /// Encrypts data. Takes a fraction of a second, which is what makes guessing passwords expensive.
-pub fn encrypt(purpose: Purpose, password: &str, data: &[u8]) -> Vec<u8> {
+pub fn encrypt(purpose: EncryptionPurpose, password: &str, data: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT_BYTES] = random_bytes();
     let nonce: [u8; NONCE_BYTES] = random_bytes();
 
     // Allocate the final size at once. A reallocation could leave plaintext in freed memory.
-    let mut bytes = Vec::with_capacity(data.len() + ADDED_BYTES);
+    let mut bytes = Vec::with_capacity(data.len() + OVERHEAD_BYTES);
     bytes.extend_from_slice(MAGIC);
     bytes.push(VERSION);
     bytes.extend_from_slice(&salt);
@@ -110,10 +111,12 @@ pub fn encrypt(purpose: Purpose, password: &str, data: &[u8]) -> Vec<u8> {
 /// # Errors
 /// When the bytes are not a result of [`encrypt`], are of a newer version, or are damaged.
 pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(DecryptError::Foreign)?;
+    let rest = bytes
+        .strip_prefix(MAGIC)
+        .ok_or(DecryptError::UnknownFormat)?;
     match rest.first() {
         Some(&VERSION) => {}
-        Some(&version) => return Err(DecryptError::Newer(version)),
+        Some(&version) => return Err(DecryptError::NewerVersion(version)),
         None => return Err(DecryptError::Damaged),
     }
 
@@ -131,7 +134,7 @@ pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
 /// # Errors
 /// When [`check`] fails, or the bytes were encrypted with another password or for another purpose.
 pub fn decrypt(
-    purpose: Purpose,
+    purpose: EncryptionPurpose,
     password: &str,
     bytes: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
@@ -154,7 +157,7 @@ pub fn decrypt(
     };
     decrypt_with(password)
         .or_else(|| decrypt_with(&with_byte_order_mark(password)))
-        .ok_or(DecryptError::Password)
+        .ok_or(DecryptError::WrongPassword)
 }
 
 /// Returns the password with a leading byte order mark.

@@ -37,7 +37,7 @@ impl FaultModel {
     pub const NAMES: &[(&str, Self)] = &[("crash", Self::Crash), ("byzantine", Self::Byzantine)];
 
     /// Returns how many survivors of `n` validators may lie.
-    pub fn liars(self, rule: QuorumRule, n: usize) -> usize {
+    pub fn tolerated_liars(self, rule: QuorumRule, n: usize) -> usize {
         match self {
             Self::Crash => 0,
             Self::Byzantine => rule.byzantine_faults(n),
@@ -46,8 +46,8 @@ impl FaultModel {
 
     /// Returns how many survivors an honest registry requires: enough to share an honest validator
     /// with every quorum.
-    pub fn survivors(self, rule: QuorumRule, n: usize) -> usize {
-        n + 1 - rule.quorum(n) + self.liars(rule, n)
+    pub fn required_survivors(self, rule: QuorumRule, n: usize) -> usize {
+        n + 1 - rule.quorum(n) + self.tolerated_liars(rule, n)
     }
 
     /// Returns how many survivors the validators require, since they may not trust the registry.
@@ -55,10 +55,10 @@ impl FaultModel {
     /// Under `byzantine`, any two groups of that size must also share an honest validator.
     /// Otherwise a registry could recover both sides of a partition.
     pub fn enforced_survivors(self, rule: QuorumRule, n: usize) -> usize {
-        let survivors = self.survivors(rule, n);
+        let survivors = self.required_survivors(rule, n);
         match self {
             Self::Crash => survivors,
-            Self::Byzantine => survivors.max(n.midpoint(self.liars(rule, n)) + 1),
+            Self::Byzantine => survivors.max(n.midpoint(self.tolerated_liars(rule, n)) + 1),
         }
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use crate::{genesis::GenesisDocument, ids::Height};
 
 /// Names of the forks that this program knows, from [`Fork::PRAGUE`] on.
-const NAMES: [&str; 2] = ["prague", "osaka"];
+const FORK_NAMES: [&str; 2] = ["prague", "osaka"];
 /// Prefix for a fork that this program knows only by its number, as in `fork-3`.
 const UNKNOWN_FORK_PREFIX: &str = "fork-";
 
@@ -48,7 +48,7 @@ impl Fork {
 
     fn name(self) -> Option<&'static str> {
         let index = usize::try_from(self.0.checked_sub(1)?).ok()?;
-        NAMES.get(index).copied()
+        FORK_NAMES.get(index).copied()
     }
 }
 
@@ -69,23 +69,23 @@ impl fmt::Display for Fork {
 
 /// The error for a text that is not the name of a fork.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown fork {text:?}; this release supports {}", NAMES.join(", "))]
-pub struct NoSuchFork {
+#[error("unknown fork {text:?}; this release supports {}", FORK_NAMES.join(", "))]
+pub struct ParseForkError {
     text: String,
 }
 
 impl FromStr for Fork {
-    type Err = NoSuchFork;
+    type Err = ParseForkError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if let Some((number, _)) = (1..).zip(NAMES).find(|(_, name)| *name == text) {
+        if let Some((number, _)) = (1..).zip(FORK_NAMES).find(|(_, name)| *name == text) {
             return Ok(Self(number));
         }
 
         text.strip_prefix(UNKNOWN_FORK_PREFIX)
             .and_then(|digits| digits.parse().ok())
             .map(Self)
-            .ok_or_else(|| NoSuchFork {
+            .ok_or_else(|| ParseForkError {
                 text: text.to_owned(),
             })
     }
@@ -108,7 +108,7 @@ impl utoipa::PartialSchema for Fork {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
         utoipa::openapi::ObjectBuilder::new()
             .schema_type(utoipa::openapi::schema::Type::String)
-            .enum_values(Some(NAMES))
+            .enum_values(Some(FORK_NAMES))
             .into()
     }
 }
@@ -234,7 +234,7 @@ impl ForkSchedule {
     /// Returns the schedule as of a height: a fork activated at or below it moves to `in_force`.
     /// `genesis_fork` is a fork that the genesis has activated, and counts as in force too.
     #[must_use]
-    pub fn seen_from(&self, height: Height, genesis_fork: Fork) -> Self {
+    pub fn as_of(&self, height: Height, genesis_fork: Fork) -> Self {
         Self {
             in_force: self.at(height).max(genesis_fork),
             next: self.next.filter(|next| next.height > height),
@@ -246,7 +246,7 @@ impl ForkSchedule {
     ///
     /// # Errors
     /// When no block at this height may carry the change.
-    pub fn with(
+    pub fn with_change(
         &self,
         change: ForkChange,
         height: Height,
@@ -254,7 +254,7 @@ impl ForkSchedule {
     ) -> Result<Self, ForkChangeFault> {
         // The result must list only forks that records activated. Prague, the oldest fork, stands
         // in for `genesis_fork` here, so that it does not raise `in_force`.
-        let current = self.seen_from(height, Fork::PRAGUE);
+        let current = self.as_of(height, Fork::PRAGUE);
 
         let next = match change {
             ForkChange::Cancel => {

@@ -36,7 +36,7 @@ pub struct Frontier {
 
 /// What a copy of the chain lacks, compared with the frontier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gap {
+pub enum FrontierGap {
     /// The copy has reached the frontier, or accepted data loss has superseded the frontier.
     None,
     /// The copy lacks only the last block, which its node may hold as a lock.
@@ -64,7 +64,7 @@ impl Frontier {
 
     /// Adds the timeline.
     #[must_use]
-    pub const fn on(self, timeline: Epoch) -> Self {
+    pub const fn with_timeline(self, timeline: Epoch) -> Self {
         Self {
             timeline: Some(timeline),
             ..self
@@ -82,11 +82,11 @@ impl Frontier {
 
     /// Compares a copy with this frontier. The timeline and the epoch take precedence over the
     /// height, because a chain continues from a lower block after accepted data loss.
-    pub fn compare(&self, copy: &Self) -> Gap {
+    pub fn compare(&self, copy: &Self) -> FrontierGap {
         // If either timeline is unknown, the two cannot be taken to be the same.
         let is_same_timeline = match self.timeline.zip(copy.timeline) {
-            Some((own, other)) if own > other => return Gap::Timeline,
-            Some((own, other)) if own < other => return Gap::None,
+            Some((own, other)) if own > other => return FrontierGap::Timeline,
+            Some((own, other)) if own < other => return FrontierGap::None,
             Some(_) => true,
             None => false,
         };
@@ -98,27 +98,27 @@ impl Frontier {
             .is_some_and(|(own, other)| own != other);
         let has_other_block = self.height == copy.height && hashes_differ;
         if has_other_block && (is_same_timeline || self.epoch == copy.epoch) {
-            return Gap::Fork;
+            return FrontierGap::Fork;
         }
 
         match copy.epoch.cmp(&self.epoch) {
             // Within a timeline, a later epoch includes every block of the earlier ones. So the
             // later epoch cannot be at the lower height.
-            Ordering::Greater if is_same_timeline && copy.height < self.height => Gap::Fork,
-            Ordering::Less if is_same_timeline && copy.height > self.height => Gap::Fork,
-            Ordering::Greater => Gap::None,
-            Ordering::Less => Gap::Epoch,
+            Ordering::Greater if is_same_timeline && copy.height < self.height => FrontierGap::Fork,
+            Ordering::Less if is_same_timeline && copy.height > self.height => FrontierGap::Fork,
+            Ordering::Greater => FrontierGap::None,
+            Ordering::Less => FrontierGap::Epoch,
             Ordering::Equal => match self.height.0.saturating_sub(copy.height.0) {
-                0 => Gap::None,
-                1 => Gap::LastBlock,
-                _ => Gap::Blocks,
+                0 => FrontierGap::None,
+                1 => FrontierGap::LastBlock,
+                _ => FrontierGap::Blocks,
             },
         }
     }
 
     /// Returns whether a copy is behind this frontier. A copy that contradicts it is not behind.
     pub fn is_beyond(&self, copy: &Self) -> bool {
-        !matches!(self.compare(copy), Gap::None | Gap::Fork)
+        !matches!(self.compare(copy), FrontierGap::None | FrontierGap::Fork)
     }
 }
 

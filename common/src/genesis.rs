@@ -19,7 +19,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use excerpt::GenesisExcerpt;
-pub use template::{DEFAULT_BATCH_TIMEOUT_MS, Difference, GenesisTemplate, MAX_TEMPLATE_BYTES};
+pub use template::{
+    DEFAULT_BATCH_TIMEOUT_MS, GenesisDifference, GenesisTemplate, MAX_TEMPLATE_BYTES,
+};
 
 use crate::fault_model::FaultModel;
 use crate::{
@@ -27,8 +29,8 @@ use crate::{
     crypto::PublicKey,
     ids::{ChainId, ChainRef, Hash, NodeId},
     limits::{
-        BLOCK_BYTES, CODE_BYTES, DEFAULT_MAX_LOG_BYTES, MIN_MAX_LOG_BYTES, TRANSACTION_BYTES,
-        default_gas_limit,
+        DEFAULT_MAX_LOG_BYTES, MAX_BLOCK_BYTES_RANGE, MAX_CODE_BYTES_RANGE,
+        MAX_TRANSACTION_BYTES_RANGE, MIN_MAX_LOG_BYTES, default_gas_limit,
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
     origin::{MAX_ORIGIN, Origin},
@@ -51,7 +53,7 @@ pub enum GenesisError {
     #[error(
         "the genesis contains the number {number}, which has no canonical form: write it as a string"
     )]
-    Number {
+    NonCanonicalNumber {
         /// The number.
         number: String,
     },
@@ -79,7 +81,7 @@ pub enum FieldFault {
     },
     /// The value is not an integer within these bounds.
     #[error("expected {min} to {max}")]
-    Range {
+    OutOfRange {
         /// Lowest value allowed.
         min: u64,
         /// Highest value allowed.
@@ -87,19 +89,19 @@ pub enum FieldFault {
     },
     /// There are too few or too many validators.
     #[error("{0} validators, expected 1 to {MAX_MEMBERS}")]
-    Validators(usize),
+    ValidatorCount(usize),
     /// This validator has the same id, key or volume as another one.
     #[error("{0} shares its id, key or volume")]
-    Shared(NodeId),
+    DuplicateValidator(NodeId),
     /// A timeout or interval that must be positive is 0.
     #[error("no time but roundDeltaMs, minBlockIntervalMs and batchTimeoutMs may be 0")]
-    ZeroTime,
+    ZeroDuration,
     /// Empty blocks are too rare to renew the veto, and heartbeats cannot renew it instead.
     #[error(
         "{interval_ms} is above a third of sealVetoMs ({seal_veto_ms}), which is allowed only up to {MAX_IDLE_INTERVAL_MS} \
          and with a sealVetoMs of at least {MIN_VETO_MS}; lower the interval or raise sealVetoMs"
     )]
-    EmptyBlockInterval {
+    EmptyBlockIntervalTooLong {
         /// The interval between empty blocks.
         interval_ms: u64,
         /// A block that is younger than this prevents a seal.
@@ -107,10 +109,10 @@ pub enum FieldFault {
     },
     /// The exit veto is so short that a single late heartbeat would end it.
     #[error("must be at least {MIN_VETO_MS}; write null to always wait for sealVetoMs")]
-    ShortExitVeto,
+    ExitVetoTooShort,
     /// The pause between blocks under load is longer than the interval between empty blocks.
     #[error("{interval_ms} is above emptyBlockIntervalMs ({empty_ms})")]
-    MinBlockInterval {
+    PauseAboveEmptyBlockInterval {
         /// The pause between blocks under load.
         interval_ms: u64,
         /// The interval between empty blocks.
@@ -124,20 +126,20 @@ pub enum FieldFault {
     Owners(#[from] OwnerFault),
     /// A change delay is set, but there are no offline keys that could stop a change during it.
     #[error("needs offlineKeys: without them nobody could stop a change meanwhile")]
-    DelayWithoutKeys,
+    DelayWithoutOfflineKeys,
     /// A template contains a field that the registry fills in.
     #[error("the registry adds this field; leave it out of a template")]
     AddedByRegistry,
     /// Another field sorts before `alloc`. To hash a large genesis, SHA-256 resumes from its state
     /// after the accounts, so the accounts must come first.
     #[error("must be the first field in alphabetical order; remove the unknown ones before it")]
-    NotFirst,
+    AllocNotFirst,
     /// The value must be above 0.
     #[error("must be above 0")]
     Zero,
     /// `maxLogBytes` is so low that the logs of a single transaction might not fit into a block.
     #[error("{0} is less than the {MIN_MAX_LOG_BYTES} bytes that one transaction can log")]
-    LogBytes(u64),
+    MaxLogBytesTooLow(u64),
 }
 
 /// Timing parameters of a chain, in milliseconds. They are in the genesis because all nodes need
@@ -189,7 +191,7 @@ pub const MIN_HALT_MS: u64 = 12_000;
 
 impl Timing {
     /// Returns the longest pause after a block while transactions wait.
-    pub fn pause_ms(&self) -> u64 {
+    pub fn max_pause_ms(&self) -> u64 {
         match self.min_block_interval_ms {
             0 => self.batch_timeout_ms.unwrap_or(0),
             interval => interval,
@@ -198,7 +200,7 @@ impl Timing {
 
     /// Returns the time without a block after which the chain counts as halted: the interval
     /// between empty blocks, plus five times the longest timeout but at least [`MIN_HALT_MS`].
-    pub fn halted_after(&self, empty_block_interval_ms: u64) -> Duration {
+    pub fn halt_threshold(&self, empty_block_interval_ms: u64) -> Duration {
         let tolerated_delay_ms = self.max_timeout_ms.saturating_mul(5).max(MIN_HALT_MS);
         Duration::from_millis(empty_block_interval_ms.saturating_add(tolerated_delay_ms))
     }
@@ -370,7 +372,7 @@ fn default_base_fee_floor() -> u64 {
 pub fn check_numbers(value: &Value) -> Result<(), GenesisError> {
     match find_float(value) {
         None => Ok(()),
-        Some(number) => Err(GenesisError::Number {
+        Some(number) => Err(GenesisError::NonCanonicalNumber {
             number: number.to_string(),
         }),
     }
@@ -512,7 +514,7 @@ impl GenesisDocument {
     }
 
     /// Returns the record of epoch 0.
-    pub fn epoch(&self) -> EpochRecord {
+    pub fn first_epoch_record(&self) -> EpochRecord {
         let ownership = self.axolotl.ownership();
         EpochRecord {
             base_height: self.origin.height(),
@@ -528,7 +530,7 @@ fn field_error(field: &'static str, fault: FieldFault) -> GenesisError {
 
 fn range_error(field: &'static str, allowed: RangeInclusive<u64>) -> GenesisError {
     let (min, max) = allowed.into_inner();
-    field_error(field, FieldFault::Range { min, max })
+    field_error(field, FieldFault::OutOfRange { min, max })
 }
 
 /// Returns whether an `axolotl` object has only the fields of release 0.1, which refused all
@@ -588,8 +590,8 @@ impl AxolotlGenesis {
     /// Returns the keys that may change the validators.
     pub fn authorities(&self) -> Authorities {
         Authorities {
-            first: self.authority_key,
-            offline: self.offline_keys.clone(),
+            genesis_key: self.authority_key,
+            offline_keys: self.offline_keys.clone(),
         }
     }
 
@@ -627,7 +629,7 @@ impl AxolotlGenesis {
     fn check_validators(&self) -> Result<(), GenesisError> {
         let count = self.validators.len();
         if !(1..=MAX_MEMBERS).contains(&count) {
-            let fault = FieldFault::Validators(count);
+            let fault = FieldFault::ValidatorCount(count);
             return Err(field_error("axolotl.validators", fault));
         }
 
@@ -638,7 +640,7 @@ impl AxolotlGenesis {
                     || earlier.volume_id == member.volume_id
             });
             if is_duplicate {
-                let fault = FieldFault::Shared(member.node_id.clone());
+                let fault = FieldFault::DuplicateValidator(member.node_id.clone());
                 return Err(field_error("axolotl.validators", fault));
             }
         }
@@ -657,16 +659,16 @@ impl AxolotlGenesis {
             timing.seal_veto_ms,
         ];
         if must_be_positive.contains(&0) {
-            return Err(field_error("axolotl.timing", FieldFault::ZeroTime));
+            return Err(field_error("axolotl.timing", FieldFault::ZeroDuration));
         }
 
         // The veto must not expire on a healthy chain, or its validators would agree to seal.
         if timing.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
-            let fault = FieldFault::ShortExitVeto;
+            let fault = FieldFault::ExitVetoTooShort;
             return Err(field_error("axolotl.timing.exitVetoMs", fault));
         }
         if timing.empty_block_interval_ms > timing.max_empty_block_interval_ms() {
-            let fault = FieldFault::EmptyBlockInterval {
+            let fault = FieldFault::EmptyBlockIntervalTooLong {
                 interval_ms: timing.empty_block_interval_ms,
                 seal_veto_ms: timing.seal_veto_ms,
             };
@@ -674,14 +676,14 @@ impl AxolotlGenesis {
         }
 
         // A busy chain must not make blocks more rarely than an idle one.
-        if timing.pause_ms() > timing.empty_block_interval_ms {
+        if timing.max_pause_ms() > timing.empty_block_interval_ms {
             let field_that_sets_pause = if timing.min_block_interval_ms == 0 {
                 "axolotl.timing.batchTimeoutMs"
             } else {
                 "axolotl.timing.minBlockIntervalMs"
             };
-            let fault = FieldFault::MinBlockInterval {
-                interval_ms: timing.pause_ms(),
+            let fault = FieldFault::PauseAboveEmptyBlockInterval {
+                interval_ms: timing.max_pause_ms(),
                 empty_ms: timing.empty_block_interval_ms,
             };
             return Err(field_error(field_that_sets_pause, fault));
@@ -716,7 +718,7 @@ impl AxolotlGenesis {
             return Err(range_error("axolotl.changeDelayMs", allowed));
         }
         if delay_ms > 0 && self.offline_keys.is_none() {
-            let fault = FieldFault::DelayWithoutKeys;
+            let fault = FieldFault::DelayWithoutOfflineKeys;
             return Err(field_error("axolotl.changeDelayMs", fault));
         }
         Ok(())
@@ -741,18 +743,26 @@ impl AxolotlGenesis {
             }
         };
 
-        check_range("axolotl.maxBlockBytes", self.max_block_bytes, BLOCK_BYTES)?;
+        check_range(
+            "axolotl.maxBlockBytes",
+            self.max_block_bytes,
+            MAX_BLOCK_BYTES_RANGE,
+        )?;
         if let Some(bytes) = self.max_transaction_bytes {
-            check_range("axolotl.maxTransactionBytes", bytes, TRANSACTION_BYTES)?;
+            check_range(
+                "axolotl.maxTransactionBytes",
+                bytes,
+                MAX_TRANSACTION_BYTES_RANGE,
+            )?;
         }
         if let Some(bytes) = self.max_code_bytes {
-            check_range("axolotl.maxCodeBytes", bytes, CODE_BYTES)?;
+            check_range("axolotl.maxCodeBytes", bytes, MAX_CODE_BYTES_RANGE)?;
         }
 
         if let Some(bytes) = self.max_log_bytes
             && bytes < MIN_MAX_LOG_BYTES
         {
-            let fault = FieldFault::LogBytes(bytes);
+            let fault = FieldFault::MaxLogBytesTooLow(bytes);
             return Err(field_error("axolotl.maxLogBytes", fault));
         }
         Ok(())

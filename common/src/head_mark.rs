@@ -15,7 +15,7 @@ pub const HEAD_HEADER: &str = "axolotl-head";
 /// heights does not overflow.
 pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 
-/// The position of a chain's head. Its text form is `chain.epoch.height`, with `chain` in
+/// The position of a chain's head. Its text form is `chain.epoch.height`, with `genesis_prefix` in
 /// hexadecimal.
 ///
 /// Marks are ordered by epoch first. Normally epoch and height grow together. But if an operator
@@ -23,7 +23,7 @@ pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeadMark {
     /// The first four bytes of the genesis hash. Marks of different chains are not compared.
-    chain: u32,
+    genesis_prefix: u32,
     epoch: u64,
     height: u64,
 }
@@ -33,7 +33,7 @@ impl HeadMark {
     pub fn new(genesis: &Hash, epoch: Epoch, height: Height) -> Self {
         let [a, b, c, d, ..] = genesis.0;
         Self {
-            chain: u32::from_be_bytes([a, b, c, d]),
+            genesis_prefix: u32::from_be_bytes([a, b, c, d]),
             epoch: epoch.0,
             height: height.0,
         }
@@ -42,7 +42,8 @@ impl HeadMark {
     /// Returns whether this head is at least as new as `seen`, so that a client that has seen that
     /// mark may be shown this head. A mark of another chain imposes no limit.
     pub fn reaches(&self, seen: &Self) -> bool {
-        self.chain != seen.chain || (self.epoch, self.height) >= (seen.epoch, seen.height)
+        self.genesis_prefix != seen.genesis_prefix
+            || (self.epoch, self.height) >= (seen.epoch, seen.height)
     }
 
     /// Returns whether this head comes after `other`. A head of another chain always does.
@@ -51,7 +52,7 @@ impl HeadMark {
     }
 
     /// Replaces this mark with `other` if that is newer, or belongs to another chain.
-    pub fn raise(&mut self, other: Self) {
+    pub fn raise_to(&mut self, other: Self) {
         if other.is_newer_than(self) {
             *self = other;
         }
@@ -67,12 +68,13 @@ impl HeadMark {
     /// Returns whether this head certainly includes all blocks of `earlier`. That is certain only
     /// within one epoch, because the start of an epoch can discard blocks.
     pub fn extends(&self, earlier: &Self) -> bool {
-        (self.chain, self.epoch) == (earlier.chain, earlier.epoch) && self.height >= earlier.height
+        (self.genesis_prefix, self.epoch) == (earlier.genesis_prefix, earlier.epoch)
+            && self.height >= earlier.height
     }
 
     /// Returns whether this mark belongs to the chain with this genesis hash.
-    pub fn is_of(&self, genesis: &Hash) -> bool {
-        genesis.0.starts_with(&self.chain.to_be_bytes())
+    pub fn is_of_chain(&self, genesis: &Hash) -> bool {
+        genesis.0.starts_with(&self.genesis_prefix.to_be_bytes())
     }
 
     /// Returns the epoch of the next block.
@@ -88,7 +90,11 @@ impl HeadMark {
 
 impl fmt::Display for HeadMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}.{}.{}", self.chain, self.epoch, self.height)
+        write!(
+            f,
+            "{:08x}.{}.{}",
+            self.genesis_prefix, self.epoch, self.height
+        )
     }
 }
 
@@ -118,7 +124,7 @@ impl FromStr for HeadMark {
         }
 
         Ok(Self {
-            chain: u32::from_str_radix(chain, 16).map_err(|_| ParseMarkError)?,
+            genesis_prefix: u32::from_str_radix(chain, 16).map_err(|_| ParseMarkError)?,
             epoch: epoch.parse().map_err(|_| ParseMarkError)?,
             height,
         })
@@ -147,7 +153,7 @@ mod tests {
             assert_eq!(head.reaches(&seen), reaches, "{head}");
             assert_eq!(head.is_newer_than(&seen), reaches && head != seen, "{head}");
             let mut raised = seen;
-            raised.raise(head);
+            raised.raise_to(head);
             assert_eq!(raised, if reaches { head } else { seen });
         }
         assert_eq!(seen.of_next_block(), mark(1, 2, 101));

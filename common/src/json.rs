@@ -39,7 +39,7 @@ const RESERVED_PREFIX: &str = "$serde_json::private::";
 /// # Errors
 /// When the text would take too much memory, has a reserved key, or is not the JSON of a `T`.
 pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_json::Error> {
-    let estimated_bytes = estimate(text)?;
+    let estimated_bytes = estimate_memory(text)?;
     let allowed_bytes = BASE_ALLOWANCE_BYTES + MAX_MEMORY_PER_TEXT_BYTE * text.len();
     if estimated_bytes > allowed_bytes {
         let why = format!("too many values for {} bytes", text.len());
@@ -55,7 +55,7 @@ pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_jso
 /// When the text has a reserved key, or is not JSON.
 pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
     // Only the check for reserved keys matters here, not the estimate itself.
-    estimate(text)?;
+    estimate_memory(text)?;
     serde_json::from_slice(text)
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::
 ///
 /// # Errors
 /// When the text has a key that `serde_json` reserves.
-pub fn estimate(text: &[u8]) -> Result<usize, serde_json::Error> {
+pub fn estimate_memory(text: &[u8]) -> Result<usize, serde_json::Error> {
     let mut memory_bytes = VALUE_BYTES;
     let mut is_in_string = false;
     let mut is_escaped = false;
@@ -206,7 +206,11 @@ mod tests {
             (r#"{"a,[{":",,[{\",","b":[{}]}"#, 5, 3),
         ] {
             let expected = values * VALUE_BYTES + objects * OBJECT_BYTES;
-            assert_eq!(estimate(text.as_bytes()).unwrap(), expected, "{text}");
+            assert_eq!(
+                estimate_memory(text.as_bytes()).unwrap(),
+                expected,
+                "{text}"
+            );
         }
     }
 

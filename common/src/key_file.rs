@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     KeyPair,
-    encrypted::{DecryptError, Purpose, decrypt, encrypt},
+    encrypted::{DecryptError, EncryptionPurpose, decrypt, encrypt},
 };
 
 /// Prefix of the text of an encrypted key.
@@ -16,7 +16,7 @@ const ENCRYPTED_PREFIX: &str = "encrypted:";
 pub enum KeyFileFault {
     /// The text is in neither format.
     #[error("expected 64 hexadecimal digits, or an encrypted key")]
-    NoKey,
+    Malformed,
     /// The key is encrypted, and no password was given.
     #[error(
         "the key is encrypted; set KEY_PASSWORD_FILE to its password file, or decrypt the key with \
@@ -39,7 +39,7 @@ pub fn write(key: &KeyPair, password: Option<&str>) -> Zeroizing<String> {
     Zeroizing::new(match password {
         None => hex::encode(seed.as_slice()) + "\n",
         Some(password) => {
-            let bytes = encrypt(Purpose::Key, password, seed.as_slice());
+            let bytes = encrypt(EncryptionPurpose::Key, password, seed.as_slice());
             format!("{ENCRYPTED_PREFIX}{}\n", hex::encode(bytes))
         }
     })
@@ -54,14 +54,14 @@ pub fn read(text: &str, password: Option<&str>) -> Result<KeyPair, KeyFileFault>
     let mut seed = Zeroizing::new([0; 32]);
     match text.strip_prefix(ENCRYPTED_PREFIX) {
         None => {
-            hex::decode_to_slice(text, &mut seed[..]).map_err(|_| KeyFileFault::NoKey)?;
+            hex::decode_to_slice(text, &mut seed[..]).map_err(|_| KeyFileFault::Malformed)?;
         }
         Some(digits) => {
-            let bytes = hex::decode(digits).map_err(|_| KeyFileFault::NoKey)?;
+            let bytes = hex::decode(digits).map_err(|_| KeyFileFault::Malformed)?;
             let password = password.ok_or(KeyFileFault::NeedsPassword)?;
-            let data = decrypt(Purpose::Key, password, &bytes)?;
+            let data = decrypt(EncryptionPurpose::Key, password, &bytes)?;
             if data.len() != seed.len() {
-                return Err(KeyFileFault::NoKey);
+                return Err(KeyFileFault::Malformed);
             }
             seed.copy_from_slice(&data);
         }
@@ -88,7 +88,7 @@ mod tests {
         let fault = |password| read(&secret, password).err();
         assert_eq!(fault(Some("password")), None);
         assert_eq!(fault(None), Some(KeyFileFault::NeedsPassword));
-        let wrong = KeyFileFault::Decrypt(DecryptError::Password);
+        let wrong = KeyFileFault::Decrypt(DecryptError::WrongPassword);
         assert_eq!(fault(Some("other")), Some(wrong));
     }
 
@@ -96,9 +96,9 @@ mod tests {
     fn malformed_key_files_are_refused() {
         for text in ["", "07", "encrypted:", "encrypted:0x", &"g".repeat(64)] {
             let fault = read(text, Some("password")).unwrap_err();
-            let empty = KeyFileFault::Decrypt(DecryptError::Foreign);
+            let empty = KeyFileFault::Decrypt(DecryptError::UnknownFormat);
             assert!(
-                [KeyFileFault::NoKey, empty].contains(&fault),
+                [KeyFileFault::Malformed, empty].contains(&fault),
                 "{text}: {fault}"
             );
         }

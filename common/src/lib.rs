@@ -56,7 +56,7 @@ pub use error_chain::error_chain;
 pub use evidence::Evidence;
 pub use fault_model::FaultModel;
 pub use forks::{Fork, ForkActivation, ForkChange, ForkSchedule};
-pub use frontier::{Frontier, FrontierProofs, Gap};
+pub use frontier::{Frontier, FrontierGap, FrontierProofs};
 pub use ids::{ChainId, ChainRef, Epoch, Hash, Height, NodeId, ProcessId, Round, VolumeId};
 pub use mandate::Mandate;
 pub use membership::{EpochRecord, Member, SignedRecord, ValidatorSet};

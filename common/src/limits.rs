@@ -12,7 +12,7 @@
 //!   must fit into [`MAX_BLOCK_RECORD_BYTES`] ([`BlockLimits::check`]). A new chain that violates
 //!   this is refused, because a block that does not fit would stop every node, and again at each
 //!   start. On a chain of release 0.1, validators avoid such a block instead
-//!   ([`BlockLimits::receipts_room`]).
+//!   ([`BlockLimits::max_receipt_bytes`]).
 
 use std::ops::RangeInclusive;
 
@@ -23,7 +23,7 @@ pub const TRANSACTION_GAS_CAP: u64 = 1 << 24;
 /// Gas of a transaction that does nothing; no transaction uses less.
 pub const MIN_TRANSACTION_GAS: u64 = 21_000;
 /// Number of transactions that an idle chain accepts at once, however slow its machines are.
-pub const BURST: usize = 2_048;
+pub const BURST_TRANSACTIONS: usize = 2_048;
 
 /// Gas that the reference machine executes in a millisecond, for the slowest input of the slowest
 /// operation under the rules of Osaka: 17 Mgas/s, the rate of P-256 signature checks (EIP-7951).
@@ -45,20 +45,20 @@ pub const MAX_MAX_BLOCK_BYTES: u64 = 8 << 20;
 /// Smallest `maxBlockBytes`.
 pub const MIN_MAX_BLOCK_BYTES: u64 = 64 << 10;
 /// Bounds of `maxBlockBytes`.
-pub const BLOCK_BYTES: RangeInclusive<u64> = MIN_MAX_BLOCK_BYTES..=MAX_MAX_BLOCK_BYTES;
+pub const MAX_BLOCK_BYTES_RANGE: RangeInclusive<u64> = MIN_MAX_BLOCK_BYTES..=MAX_MAX_BLOCK_BYTES;
 /// Largest encoded transaction unless a chain sets `maxTransactionBytes`: geth's limit as well.
 pub const DEFAULT_MAX_TRANSACTION_BYTES: u64 = 128 << 10;
 /// Largest `maxTransactionBytes`: a transaction and its framing must fit one message of 512 KiB.
 pub const MAX_MAX_TRANSACTION_BYTES: u64 = 480 << 10;
 /// Bounds of `maxTransactionBytes`. The lower bound fits a contract of the default maximum size.
-pub const TRANSACTION_BYTES: RangeInclusive<u64> = (32 << 10)..=MAX_MAX_TRANSACTION_BYTES;
+pub const MAX_TRANSACTION_BYTES_RANGE: RangeInclusive<u64> = (32 << 10)..=MAX_MAX_TRANSACTION_BYTES;
 /// Largest contract unless a chain sets `maxCodeBytes` (EIP-170).
 pub const DEFAULT_MAX_CODE_BYTES: u64 = 24 << 10;
 /// Largest `maxCodeBytes` (EIP-7954). Deploying that much code takes 14 million gas, which is still
 /// within [`TRANSACTION_GAS_CAP`].
 pub const MAX_MAX_CODE_BYTES: u64 = 64 << 10;
 /// Bounds of `maxCodeBytes`.
-pub const CODE_BYTES: RangeInclusive<u64> = DEFAULT_MAX_CODE_BYTES..=MAX_MAX_CODE_BYTES;
+pub const MAX_CODE_BYTES_RANGE: RangeInclusive<u64> = DEFAULT_MAX_CODE_BYTES..=MAX_MAX_CODE_BYTES;
 /// `maxLogBytes` of a new chain. It has an effect only above a gas limit of 67 million, where it
 /// keeps a block's receipts at some 10 MB of memory instead of 40.
 pub const DEFAULT_MAX_LOG_BYTES: u64 = 8 << 20;
@@ -99,13 +99,13 @@ pub const LOG_OVERHEAD_BYTES: u64 = 17;
 /// Returns the time that a round has for one execution of its block. The proposer executes the
 /// block while building it, and the other validators after receiving it. Both executions must end
 /// within the longest timeout.
-pub fn execution_ms(timing: &Timing) -> u64 {
+pub fn execution_budget_ms(timing: &Timing) -> u64 {
     timing.max_timeout_ms.saturating_sub(EXCHANGE_MS) / 2
 }
 
-/// Returns the gas that the reference machine executes in [`execution_ms`] at its slowest rate.
+/// Returns the gas that the reference machine executes in [`execution_budget_ms`] at its slowest rate.
 pub fn executable_gas(timing: &Timing) -> u64 {
-    execution_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
+    execution_budget_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
 }
 
 /// Returns the default gas limit of a new chain with these timeouts: the gas that can be executed
@@ -122,7 +122,7 @@ pub fn default_gas_limit(timing: &Timing) -> u64 {
      rounds under load; lower gasLimit to {gas_limit_max} or raise axolotl.timing.maxTimeoutMs to {needed_timeout_ms}",
     SLOWEST_GAS_PER_MS / 1_000
 )]
-pub struct SlowBlocks {
+pub struct SlowBlocksWarning {
     /// The gas limit.
     pub gas_limit: u64,
     /// Execution time of the slowest block, milliseconds.
@@ -141,17 +141,17 @@ pub struct SlowBlocks {
 ///
 /// # Errors
 /// When it cannot. Such a chain works, but slowly under hostile load.
-pub fn check_time(gas_limit: u64, timing: &Timing) -> Result<(), SlowBlocks> {
+pub fn check_execution_time(gas_limit: u64, timing: &Timing) -> Result<(), SlowBlocksWarning> {
     let gas_limit_max = executable_gas(timing);
     if gas_limit <= gas_limit_max {
         return Ok(());
     }
 
     let slowest_ms = gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
-    Err(SlowBlocks {
+    Err(SlowBlocksWarning {
         gas_limit,
         slowest_ms,
-        round_ms: execution_ms(timing),
+        round_ms: execution_budget_ms(timing),
         max_timeout_ms: timing.max_timeout_ms,
         gas_limit_max,
         needed_timeout_ms: slowest_ms.saturating_mul(2).saturating_add(EXCHANGE_MS),
@@ -172,7 +172,7 @@ pub struct BlockLimits {
 
 /// The size of the largest block record that a chain's limits permit, in bytes for each part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LargestRecord {
+pub struct BlockRecordSize {
     /// The encoded block without its epoch record.
     pub block: u64,
     /// The epoch record that the block may carry.
@@ -187,7 +187,7 @@ pub struct LargestRecord {
     pub prefix: u64,
 }
 
-impl LargestRecord {
+impl BlockRecordSize {
     /// Returns the sum of all parts.
     pub fn total(&self) -> u64 {
         [
@@ -205,19 +205,19 @@ impl LargestRecord {
 
 /// The error for limits that permit a block which no node can store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub struct Unstorable {
+pub struct UnstorableBlockError {
     /// The chain's limits.
     pub limits: BlockLimits,
     /// Size of the largest block record under these limits.
-    pub needed: LargestRecord,
+    pub largest_record: BlockRecordSize,
     /// Largest gas limit with the other limits as they are; `None` when there is none.
-    pub gas_limit_max: Option<u64>,
+    pub max_storable_gas_limit: Option<u64>,
 }
 
-impl std::fmt::Display for Unstorable {
+impl std::fmt::Display for UnstorableBlockError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let limits = &self.limits;
-        let size = &self.needed;
+        let size = &self.largest_record;
         let logs = match limits.max_log_bytes {
             None => format!("{} gas / {LOG_GAS_PER_BYTE}", limits.gas_limit),
             Some(max_log_bytes) => format!(
@@ -239,7 +239,7 @@ impl std::fmt::Display for Unstorable {
         )?;
 
         // The rest of the message suggests how to make the largest block fit.
-        match self.gas_limit_max {
+        match self.max_storable_gas_limit {
             Some(max_gas_limit) => write!(f, "lower gasLimit to {max_gas_limit} or less")?,
             None => write!(f, "lower axolotl.maxLogBytes")?,
         }
@@ -255,14 +255,14 @@ impl std::fmt::Display for Unstorable {
 
 impl BlockLimits {
     /// Returns the size of the largest block record that these limits permit.
-    pub fn largest_record(&self) -> LargestRecord {
+    pub fn largest_record(&self) -> BlockRecordSize {
         // Logs yield the most stored bytes for their gas, so the worst block spends its gas on them
         // first. It spends the rest on the cheapest transactions, each of which adds a receipt.
         let log_bytes = self.max_encoded_log_bytes();
         let remaining_gas = self.gas_limit - log_bytes * LOG_GAS_PER_BYTE;
         let transaction_count = remaining_gas / MIN_TRANSACTION_GAS + 1;
 
-        LargestRecord {
+        BlockRecordSize {
             block: self.max_block_bytes,
             epoch_record: (MAX_RECORD_BYTES + RLP_HEAD_BYTES) as u64,
             proof: MAX_PROOF_BYTES as u64,
@@ -294,12 +294,12 @@ impl BlockLimits {
 
     /// Returns the bytes that a block record has left for receipts, logs and senders. Returns
     /// `None` if these limits already ensure that every block fits.
-    pub fn receipts_room(&self) -> Option<u64> {
+    pub fn max_receipt_bytes(&self) -> Option<u64> {
         if self.fits_block_log() {
             return None;
         }
 
-        let other_parts = LargestRecord {
+        let other_parts = BlockRecordSize {
             logs: 0,
             receipts: 0,
             ..self.largest_record()
@@ -311,15 +311,15 @@ impl BlockLimits {
     ///
     /// # Errors
     /// When one cannot. The error has the arithmetic, and the largest gas limit that would fit.
-    pub fn check(&self) -> Result<LargestRecord, Unstorable> {
+    pub fn check(&self) -> Result<BlockRecordSize, UnstorableBlockError> {
         let largest_record = self.largest_record();
         if self.fits_block_log() {
             return Ok(largest_record);
         }
-        Err(Unstorable {
+        Err(UnstorableBlockError {
             limits: *self,
-            needed: largest_record,
-            gas_limit_max: self.largest_storable_gas_limit(),
+            largest_record,
+            max_storable_gas_limit: self.largest_storable_gas_limit(),
         })
     }
 
@@ -357,13 +357,13 @@ mod tests {
     #[test]
     fn the_default_gas_limit_is_the_gas_that_can_be_executed_in_one_round() {
         let timing = Timing::default();
-        assert_eq!(execution_ms(&timing), 1_200);
+        assert_eq!(execution_budget_ms(&timing), 1_200);
         assert_eq!(executable_gas(&timing), DEFAULT_GAS_LIMIT);
         assert_eq!(default_gas_limit(&timing), DEFAULT_GAS_LIMIT);
-        assert_eq!(check_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
-        let slow = check_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
+        assert_eq!(check_execution_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
+        let slow = check_execution_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
         assert_eq!((slow.slowest_ms, slow.round_ms), (1_201, 1_200));
-        let slow = check_time(300_000_000, &timing).unwrap_err();
+        let slow = check_execution_time(300_000_000, &timing).unwrap_err();
         assert_eq!(
             slow.to_string(),
             "gasLimit 300000000: a block of the slowest transactions takes 17648 ms (300000000 / 17 Mgas/s), and a \
@@ -374,7 +374,7 @@ mod tests {
             max_timeout_ms: slow.needed_timeout_ms,
             ..timing.clone()
         };
-        assert_eq!(check_time(300_000_000, &patient), Ok(()));
+        assert_eq!(check_execution_time(300_000_000, &patient), Ok(()));
         let hasty = Timing {
             max_timeout_ms: 1,
             ..timing
@@ -401,8 +401,8 @@ mod tests {
         for (gas_limit, max_block_bytes, max_log_bytes, refused) in table {
             let case = limits(gas_limit, max_block_bytes, max_log_bytes);
             let most = case.check().err().map(|error| {
-                assert_eq!(error.needed, case.largest_record());
-                error.gas_limit_max.unwrap()
+                assert_eq!(error.largest_record, case.largest_record());
+                error.max_storable_gas_limit.unwrap()
             });
             assert_eq!(most, refused, "{case:?}");
             if let Some(most) = most {
@@ -417,7 +417,7 @@ mod tests {
         let none = limits(i64::MAX as u64, 60 << 20, Some(60 << 20))
             .check()
             .unwrap_err();
-        assert!(none.needed.total() > MAX_BLOCK_RECORD_BYTES as u64);
+        assert!(none.largest_record.total() > MAX_BLOCK_RECORD_BYTES as u64);
     }
 
     #[test]

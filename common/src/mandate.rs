@@ -13,13 +13,13 @@ use crate::{authority::Authority, ids::Epoch, membership::ValidatorSet, mutant};
 
 /// An appointment by owners that no record had anchored when a node accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Unanchored {
+pub struct UnanchoredAppointment {
     authority: Authority,
     /// The first epoch of the owners who made the appointment.
     owners_since: Epoch,
 }
 
-impl Unanchored {
+impl UnanchoredAppointment {
     /// Returns whether the record of these validators anchors the appointment.
     pub fn is_anchored(&self, validators: &ValidatorSet) -> bool {
         validators
@@ -53,7 +53,7 @@ pub struct Mandate {
     pub generation: u64,
     /// The authority's appointment, if it may still lapse.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
-    pub unanchored: Option<Unanchored>,
+    pub unanchored: Option<UnanchoredAppointment>,
 }
 
 impl Mandate {
@@ -63,7 +63,7 @@ impl Mandate {
         let unanchored = validators
             .charter()
             .filter(|charter| charter.generation() < authority.generation)
-            .map(|charter| Unanchored {
+            .map(|charter| UnanchoredAppointment {
                 authority,
                 owners_since: charter.owners_since,
             });
@@ -76,7 +76,11 @@ impl Mandate {
 
     /// Returns the lowest generation that the node may obey: that of this mandate, or 0 once its
     /// appointment [has lapsed](Unanchored::has_lapsed).
-    pub fn lowest_obeyed(&self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> u64 {
+    pub fn lowest_obeyed_generation(
+        &self,
+        validators: &ValidatorSet,
+        certified_epoch: Option<Epoch>,
+    ) -> u64 {
         match self.unanchored {
             Some(appointment) if appointment.has_lapsed(validators, certified_epoch) => 0,
             _ => self.generation,

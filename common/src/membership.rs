@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     check::{
-        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned, check_proposed,
-        leaves_room,
+        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_pending_record,
+        check_planned, leaves_room_for_recovery,
     },
     lineage::{BrokenLineage, changes_owners, follow_owners, follow_records},
     moved_seats::MovedSeats,
@@ -28,11 +28,14 @@ use crate::{
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
     mutant,
-    owners::{Charter, MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_owned, write_owned},
+    owners::{
+        Charter, MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_with_ownership,
+        write_with_ownership,
+    },
     params::ParamsChange,
     quorum::QuorumRule,
     recovery::{Acknowledgement, Handover},
-    short_form::{Form, Signable, Subject},
+    short_form::{ShortFormSubject, SignableMessage, SignatureForm},
 };
 
 /// Limit on a record's borsh encoding. Records do not count towards the size limit of a block.
@@ -106,7 +109,7 @@ pub enum RecordKind {
 impl RecordKind {
     /// Returns whether a record of this kind takes effect between two blocks. Such a record follows
     /// the loss of a quorum, when no block could be finalised to carry it.
-    pub fn stands_alone(&self) -> bool {
+    pub fn takes_effect_between_blocks(&self) -> bool {
         matches!(self, Self::Recovery | Self::Forced | Self::Restart)
     }
 
@@ -167,7 +170,7 @@ impl BorshSerialize for EpochRecord {
         } = self;
 
         BorshSerialize::serialize(number, writer)?;
-        write_owned(ownership.as_deref(), kind, writer)?;
+        write_with_ownership(ownership.as_deref(), kind, writer)?;
         let rest = (succeeds, members, base_height, expiry_height, handover);
         BorshSerialize::serialize(&rest, writer)
     }
@@ -176,7 +179,7 @@ impl BorshSerialize for EpochRecord {
 impl BorshDeserialize for EpochRecord {
     fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
         let number = Epoch::deserialize_reader(reader)?;
-        let (ownership, kind) = read_owned(reader)?;
+        let (ownership, kind) = read_with_ownership(reader)?;
         let (succeeds, members, base_height, expiry_height, handover) =
             BorshDeserialize::deserialize_reader(reader)?;
 
@@ -224,17 +227,17 @@ impl EpochRecord {
     }
 
     /// Returns what the authority signs, in the long or the [short form](crate::short_form).
-    pub fn signable(&self, chain: &ChainRef) -> Signable {
-        Signable {
-            subject: Subject::Record(*chain),
+    pub fn signable(&self, chain: &ChainRef) -> SignableMessage {
+        SignableMessage {
+            subject: ShortFormSubject::Record(*chain),
             number: self.number.0,
-            long: self.sign_bytes(chain),
+            long_form: self.sign_bytes(chain),
         }
     }
 
     /// Returns whether the record enables the short form of signatures on its chain. Such a record
     /// may already be signed in that form.
-    pub fn adopts_short_form(&self) -> bool {
+    pub fn enables_short_form(&self) -> bool {
         let request = self.kind.params().and_then(ParamsChange::request);
         request.is_some_and(|request| request.values.short_signatures)
     }
@@ -307,7 +310,7 @@ impl SignedRecord {
     }
 
     /// Returns the form in which this authority has signed; `None` if it has not.
-    pub fn form(&self, chain: &ChainRef, authority: &PublicKey) -> Option<Form> {
+    pub fn form(&self, chain: &ChainRef, authority: &PublicKey) -> Option<SignatureForm> {
         let signable = self.record.signable(chain);
         signable.verify(authority, &self.signature)
     }
@@ -328,7 +331,7 @@ impl SignedRecord {
     pub fn is_padded(&self) -> bool {
         let record = &self.record;
 
-        let max_node_approvals = if record.kind.stands_alone() {
+        let max_node_approvals = if record.kind.takes_effect_between_blocks() {
             0
         } else {
             2 * MAX_MEMBERS
@@ -342,7 +345,7 @@ impl SignedRecord {
 
         // The old and the new set acknowledge a recovery, and they have the same size. Under a
         // charter, the validators that voted on an adopted block may have to acknowledge it too.
-        let max_acknowledgements = if !record.kind.stands_alone() {
+        let max_acknowledgements = if !record.kind.takes_effect_between_blocks() {
             0
         } else if record.charter().is_none() {
             2 * record.members.len()
@@ -377,7 +380,7 @@ pub struct ValidatorSet {
 impl BorshSerialize for ValidatorSet {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         BorshSerialize::serialize(&(self.epoch, self.record_hash), writer)?;
-        write_owned(self.ownership(), &self.rule, writer)?;
+        write_with_ownership(self.ownership(), &self.rule, writer)?;
         BorshSerialize::serialize(&self.members, writer)
     }
 }
@@ -385,7 +388,7 @@ impl BorshSerialize for ValidatorSet {
 impl BorshDeserialize for ValidatorSet {
     fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
         let (epoch, record_hash) = BorshDeserialize::deserialize_reader(reader)?;
-        let (ownership, rule) = read_owned(reader)?;
+        let (ownership, rule) = read_with_ownership(reader)?;
         Ok(Self {
             epoch,
             record_hash,
@@ -444,7 +447,7 @@ impl ValidatorSet {
     }
 
     /// Returns the smallest number of validators whose absence prevents a quorum: `n - q + 1`.
-    pub fn blocking(&self) -> usize {
+    pub fn blocking_minority(&self) -> usize {
         self.len() - self.quorum() + 1
     }
 

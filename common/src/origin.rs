@@ -57,7 +57,7 @@ impl Origin {
 
     /// Returns whether a node or backup whose oldest block is `oldest` has every block of the
     /// chain. It need not store the genesis block, which is derived.
-    pub fn holds_all(self, oldest: Height) -> bool {
+    pub fn is_history_complete(self, oldest: Height) -> bool {
         oldest <= self.first_block()
     }
 

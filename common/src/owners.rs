@@ -26,12 +26,12 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub(crate) use self::encoding::{read_owned, write_owned};
+pub(crate) use self::encoding::{read_with_ownership, write_with_ownership};
 pub use self::{
     charter::{Charter, MAX_BARRED, complete_charter},
-    founders::{Founder, FounderSyntax},
+    founders::{Founder, ParseFounderError},
     signatures::{Endorsement, Revocation},
-    succession::{OwnerFault, check_consent, check_succession, deciders},
+    succession::{OwnerFault, check_consent, check_succession, deciding_owners},
 };
 use crate::fault_model::FaultModel;
 use crate::{
@@ -192,7 +192,7 @@ impl Ownership {
     }
 
     /// Returns the owner with this key.
-    pub fn owner_with(&self, key: &PublicKey) -> Option<&Owner> {
+    pub fn owner_with_key(&self, key: &PublicKey) -> Option<&Owner> {
         self.owners.iter().find(|owner| owner.key == *key)
     }
 
@@ -214,7 +214,7 @@ impl Ownership {
     }
 
     /// Returns the number of revoked nodes.
-    pub fn revocations(&self) -> usize {
+    pub fn revocation_count(&self) -> usize {
         self.owners.iter().map(|owner| owner.revoked.len()).sum()
     }
 
@@ -228,7 +228,7 @@ impl Ownership {
     ///
     /// Revocations by other owners do not count. An owner can sign a revocation of any key, and
     /// could otherwise bar the nodes of others.
-    pub fn bars(&self, node: &PublicKey, last_owner: Option<&OwnerName>) -> bool {
+    pub fn is_barred(&self, node: &PublicKey, last_owner: Option<&OwnerName>) -> bool {
         if self.barred().any(|key| key == node) {
             return true;
         }
@@ -256,7 +256,7 @@ impl Ownership {
     /// Returns the ownership for a next epoch with the same members, in which every occupied seat
     /// is [`Tenure::Held`].
     #[must_use]
-    pub fn continued(&self) -> Self {
+    pub fn for_next_epoch(&self) -> Self {
         let mut next = self.clone();
         for seat in &mut next.seats {
             if seat.tenure != Tenure::Vacant {

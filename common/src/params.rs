@@ -24,7 +24,7 @@ pub use self::{
     administrators::{Administrators, MAX_ADMINISTRATORS},
     check::{FixedParams, ParamsFault, ParamsWarning},
     schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
-    values::{AccountAddress, FeeMultiple, NoFeeMultiple, Wei},
+    values::{AccountAddress, FeeMultiple, ParseFeeMultipleError, Wei},
 };
 use crate::{
     genesis::{DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument, Timing},
@@ -145,7 +145,7 @@ impl ChainParams {
                 .fee_recipient
                 .map_or(self.fee_recipient, AccountAddress::non_zero),
             block_reward: new.block_reward.unwrap_or(self.block_reward),
-            permissions: self.permissions || new.roles().is_some(),
+            permissions: self.permissions || new.administrator_changes().is_some(),
             short_signatures: self.short_signatures || new.short_signatures,
         }
     }
@@ -321,11 +321,13 @@ impl ParamsUpdate {
     /// Returns whether the update decides who gets ether or who may transact. On a chain with
     /// offline keys, such an update always needs their approval.
     pub fn needs_approval(&self) -> bool {
-        self.fee_recipient.is_some() || self.block_reward.is_some() || self.roles().is_some()
+        self.fee_recipient.is_some()
+            || self.block_reward.is_some()
+            || self.administrator_changes().is_some()
     }
 
     /// Returns the update's change of administrators, from whichever of the two fields is set.
-    pub fn roles(&self) -> Option<Administrators> {
+    pub fn administrator_changes(&self) -> Option<Administrators> {
         let grant_only = |account| Administrators {
             grant: vec![account],
             revoke: Vec::new(),
@@ -370,7 +372,7 @@ impl ParamsUpdate {
             (Param::BlockReward, reward),
             (
                 Param::Permissions,
-                self.roles().map(|roles| roles.to_string()),
+                self.administrator_changes().map(|roles| roles.to_string()),
             ),
             (
                 Param::ShortSignatures,

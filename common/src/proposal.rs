@@ -13,7 +13,7 @@ use crate::{
     forks::ForkChange,
     ids::ChainRef,
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
-    owners::{Charter, Ownership, Share, deciders},
+    owners::{Charter, Ownership, Share, deciding_owners},
     params::ParamsChange,
     text::printable,
 };
@@ -21,7 +21,7 @@ use crate::{
 /// The change that a proposal asks for. It stays the same when the proposal is issued again with
 /// other validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Motion {
+pub enum ProposedChange {
     /// A change of the owners, their seats or their charter.
     Owners {
         /// The shares afterwards.
@@ -35,7 +35,7 @@ pub enum Motion {
     Params(ParamsChange),
 }
 
-impl Motion {
+impl ProposedChange {
     /// The proposal that changes nothing, and only supersedes the proposals before it.
     pub const WITHDRAWAL: Self = Self::Params(ParamsChange::Withdraw);
 
@@ -46,7 +46,7 @@ impl Motion {
             RecordKind::Fork(change) => Some(Self::Fork(*change)),
             RecordKind::Params(change) => Some(Self::Params(change.clone())),
             // A planned record is a proposal only if owners must approve it.
-            RecordKind::Planned if deciders(old, record).is_some() => {
+            RecordKind::Planned if deciding_owners(old, record).is_some() => {
                 record.ownership.as_deref().map(Self::from)
             }
             _ => None,
@@ -54,7 +54,7 @@ impl Motion {
     }
 }
 
-impl From<&Ownership> for Motion {
+impl From<&Ownership> for ProposedChange {
     fn from(ownership: &Ownership) -> Self {
         Self::Owners {
             shares: ownership.shares(),
@@ -89,7 +89,7 @@ pub fn approvers(
         },
     };
 
-    let owners = deciders(old, record).or(old.ownership());
+    let owners = deciding_owners(old, record).or(old.ownership());
     let approvals = &signed.approvals;
     let mut names = approving_owners(chain, owners, &decision, approvals);
     names.extend(approving_offline_keys(chain, offline, &decision, approvals));
@@ -98,7 +98,7 @@ pub fn approvers(
 
 /// Returns who has validly approved an appointment: the names of owners of `set`, followed by
 /// offline keys.
-pub fn appointers(
+pub fn appointment_approvers(
     chain: &ChainRef,
     offline: Option<&OfflineKeys>,
     set: &ValidatorSet,

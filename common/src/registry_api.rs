@@ -15,12 +15,12 @@ use utoipa::ToSchema;
 pub use self::{
     backups::{
         ArchiveEnd, ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH,
-        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
+        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENT_RANGE,
         DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, RegistryBackupRequest, SNAPSHOT_PATH,
         SNAPSHOT_TICKET_HEADER, SnapshotTicket, VerifiedBlock,
     },
     catch_up::CatchUp,
-    changes::{ChangeReport, Review, SeatReport},
+    changes::{ChangeReport, RecordReview, SeatReport},
     commits::CommitReport,
     conditions::{CheckLevel, HealthCondition, Severity},
     data::KeptDataStatus,
@@ -61,7 +61,7 @@ pub use self::{
     self_status::NodeSelfStatus,
     spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
-    upgrades::{NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
+    upgrades::{DEFAULT_NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
         LatencyReport, ProposalFaultReport, ProposalFaults, SILENT_AFTER, SILENT_HEIGHTS, Symptom,
         SymptomCode, VoteReport,

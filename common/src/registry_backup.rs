@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     crypto::KeyPair,
-    encrypted::{self, DecryptError, Purpose},
+    encrypted::{self, DecryptError, EncryptionPurpose},
 };
 
 const SEED_BYTES: usize = 32;
@@ -22,7 +22,7 @@ pub fn encrypt(password: &str, key: Option<&KeyPair>, json: &[u8]) -> Vec<u8> {
         None => data.extend_from_slice(&NO_SEED),
     }
     data.extend_from_slice(json);
-    encrypted::encrypt(Purpose::BackUp, password, &data)
+    encrypted::encrypt(EncryptionPurpose::Backup, password, &data)
 }
 
 /// Returns the authority key of a backup, if it has one, and its JSON document.
@@ -30,7 +30,7 @@ pub fn encrypt(password: &str, key: Option<&KeyPair>, json: &[u8]) -> Vec<u8> {
 /// # Errors
 /// When the bytes are not a backup, are damaged, or were encrypted with another password.
 pub fn decrypt(password: &str, bytes: &[u8]) -> Result<(Option<KeyPair>, Vec<u8>), DecryptError> {
-    let data = encrypted::decrypt(Purpose::BackUp, password, bytes)?;
+    let data = encrypted::decrypt(EncryptionPurpose::Backup, password, bytes)?;
     let (seed, json) = data
         .split_first_chunk::<SEED_BYTES>()
         .ok_or(DecryptError::Damaged)?;

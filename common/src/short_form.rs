@@ -22,14 +22,14 @@ pub const SHORT_FORM_VERSION: u32 = 4;
 
 /// Which form of a message a signature covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum SignatureForm {
     /// The whole message.
     Long,
     /// The message's [`ShortForm`].
     Short,
 }
 
-impl Form {
+impl SignatureForm {
     /// Returns [`Self::Short`] if the condition holds.
     pub fn short_if(is_short: bool) -> Self {
         if is_short { Self::Short } else { Self::Long }
@@ -38,7 +38,7 @@ impl Form {
 
 /// The kind of a signed message, and the chain that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Subject {
+pub enum ShortFormSubject {
     /// An epoch record.
     Record(ChainRef),
     /// A directive, with its chain id.
@@ -49,7 +49,7 @@ pub enum Subject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ShortForm {
     /// Kind and chain of the message.
-    pub subject: Subject,
+    pub subject: ShortFormSubject,
     /// Number of the record or directive.
     pub number: u64,
     /// SHA-256 of the long form. For a record, this is [its hash](crate::EpochRecord::hash).
@@ -65,35 +65,36 @@ impl ShortForm {
 
 /// A record or directive, which can be signed in either form.
 #[derive(Clone, Debug)]
-pub struct Signable {
-    pub(crate) subject: Subject,
+pub struct SignableMessage {
+    pub(crate) subject: ShortFormSubject,
     pub(crate) number: u64,
-    pub(crate) long: Vec<u8>,
+    pub(crate) long_form: Vec<u8>,
 }
 
-impl Signable {
+impl SignableMessage {
     /// Returns the bytes to be signed.
-    pub fn bytes(self, form: Form) -> Vec<u8> {
+    pub fn bytes(self, form: SignatureForm) -> Vec<u8> {
         match form {
-            Form::Long => self.long,
-            Form::Short => self.short(),
+            SignatureForm::Long => self.long_form,
+            SignatureForm::Short => self.short(),
         }
     }
 
     /// Returns the form over which `signature` is a valid signature of `key`; `None` if it is valid
     /// for neither form.
-    pub fn verify(&self, key: &PublicKey, signature: &Signature) -> Option<Form> {
-        if key.verify(&self.long, signature) {
-            return Some(Form::Long);
+    pub fn verify(&self, key: &PublicKey, signature: &Signature) -> Option<SignatureForm> {
+        if key.verify(&self.long_form, signature) {
+            return Some(SignatureForm::Long);
         }
-        key.verify(&self.short(), signature).then_some(Form::Short)
+        key.verify(&self.short(), signature)
+            .then_some(SignatureForm::Short)
     }
 
     fn short(&self) -> Vec<u8> {
         let long: &[u8] = if mutant!(ShortFormWithoutDigest) {
             &[]
         } else {
-            &self.long
+            &self.long_form
         };
         let short = ShortForm {
             subject: self.subject,

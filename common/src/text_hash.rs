@@ -3,7 +3,7 @@
 //!
 //! SHA-256 reads blocks of 64 bytes, and keeps only a state of 32 bytes between them. From that
 //! *midstate* and the rest of the text, anybody can compute the hash of the whole text
-//! ([`Beginning::hash_with`]). To forge another end under the same hash, an attacker would have to
+//! ([`HashedPrefix::hash_with`]). To forge another end under the same hash, an attacker would have to
 //! find a state and a block that give this hash, which is as hard as finding a second preimage.
 
 use serde::{Deserialize, Serialize};
@@ -27,30 +27,31 @@ const INITIAL_STATE: [u32; 8] = [
 
 /// The beginning of a text, reduced to what is needed to continue hashing it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beginning {
+pub struct HashedPrefix {
     /// The state of SHA-256 after the complete blocks.
     state: [u32; 8],
     /// Total length of the complete blocks.
     #[serde(rename = "bytes")]
-    bytes: u64,
+    hashed_bytes: u64,
     /// The bytes after the complete blocks, which are not hashed yet.
     #[serde(rename = "rest")]
-    rest: Vec<u8>,
+    partial_block: Vec<u8>,
 }
 
-impl Beginning {
+impl HashedPrefix {
     /// Returns the length of the beginning, in bytes.
     pub fn length(&self) -> u64 {
-        self.bytes.saturating_add(self.rest.len() as u64)
+        self.hashed_bytes
+            .saturating_add(self.partial_block.len() as u64)
     }
 
     /// Returns the hash of the text that consists of this beginning and `end`. Returns `None` if no
     /// text can have this beginning, which is possible because it may come from another machine.
     pub fn hash_with(&self, end: &[u8]) -> Option<Hash> {
-        let has_complete_blocks = self.bytes.is_multiple_of(BLOCK_BYTES as u64);
+        let has_complete_blocks = self.hashed_bytes.is_multiple_of(BLOCK_BYTES as u64);
         // `finish` computes the length in bits, which must not overflow.
-        let has_valid_length = self.bytes < u64::MAX >> 4;
-        let is_rest_partial_block = self.rest.len() < BLOCK_BYTES;
+        let has_valid_length = self.hashed_bytes < u64::MAX >> 4;
+        let is_rest_partial_block = self.partial_block.len() < BLOCK_BYTES;
         if !(has_complete_blocks && has_valid_length && is_rest_partial_block) {
             return None;
         }
@@ -63,14 +64,14 @@ impl Beginning {
 
 /// Computes the SHA-256 of a text that arrives in parts.
 #[derive(Clone, Debug)]
-pub struct TextHasher(Beginning);
+pub struct TextHasher(HashedPrefix);
 
 impl Default for TextHasher {
     fn default() -> Self {
-        Self(Beginning {
+        Self(HashedPrefix {
             state: INITIAL_STATE,
-            bytes: 0,
-            rest: Vec::with_capacity(BLOCK_BYTES),
+            hashed_bytes: 0,
+            partial_block: Vec::with_capacity(BLOCK_BYTES),
         })
     }
 }
@@ -79,7 +80,7 @@ impl TextHasher {
     /// Appends bytes to the text.
     pub fn update(&mut self, mut bytes: &[u8]) {
         // First complete the partial block that the previous call left.
-        let partial_block = &mut self.0.rest;
+        let partial_block = &mut self.0.partial_block;
         if !partial_block.is_empty() {
             let missing_bytes = BLOCK_BYTES - partial_block.len();
             let (filling, remainder) = bytes.split_at(bytes.len().min(missing_bytes));
@@ -97,7 +98,7 @@ impl TextHasher {
 
         let (complete_blocks, remainder) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
         self.compress(complete_blocks);
-        self.0.rest.extend_from_slice(remainder);
+        self.0.partial_block.extend_from_slice(remainder);
     }
 
     /// Hashes complete blocks into the state.
@@ -106,11 +107,11 @@ impl TextHasher {
             let block = GenericArray::from_slice(block);
             compress256(&mut self.0.state, std::slice::from_ref(block));
         }
-        self.0.bytes += blocks.len() as u64;
+        self.0.hashed_bytes += blocks.len() as u64;
     }
 
     /// Returns the text so far, in the form from which hashing can be continued.
-    pub fn beginning(&self) -> Beginning {
+    pub fn hashed_prefix(&self) -> HashedPrefix {
         self.0.clone()
     }
 
@@ -118,8 +119,8 @@ impl TextHasher {
     pub fn finish(mut self) -> Hash {
         // The padding is the byte 0x80, zeros, and the length in 8 bytes (FIPS 180-4, 5.1.1). The
         // zeros make the padded text end on a block boundary.
-        let length_bits = 8 * (self.0.bytes + self.0.rest.len() as u64);
-        let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.rest.len()) % BLOCK_BYTES;
+        let length_bits = 8 * (self.0.hashed_bytes + self.0.partial_block.len() as u64);
+        let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.partial_block.len()) % BLOCK_BYTES;
         let mut padding = vec![0; 1 + zero_bytes];
         padding[0] = 0x80;
         padding.extend_from_slice(&length_bits.to_be_bytes());

@@ -37,7 +37,7 @@ pub struct Timelines(pub Vec<Timeline>);
 
 impl Timelines {
     /// Adds a timeline if a record that has taken effect starts one.
-    pub fn note(&mut self, chain: &ChainRef, record: &EpochRecord) {
+    pub fn note_record(&mut self, chain: &ChainRef, record: &EpochRecord) {
         if !matches!(record.kind, RecordKind::Restart | RecordKind::Forced) {
             return;
         }
@@ -89,7 +89,7 @@ impl Timelines {
 
     /// Returns the height of the last block before two chains diverge, or `None` if they have gone
     /// through the same timelines.
-    pub fn shared_with(&self, other: &Self) -> Option<Height> {
+    pub fn last_shared_height(&self, other: &Self) -> Option<Height> {
         let shared_count = self
             .0
             .iter()
@@ -107,10 +107,10 @@ impl Timelines {
     }
 
     /// Returns whether this chain went through the state that the other chain has at `height`.
-    pub fn includes(&self, other: &Self, height: Height) -> bool {
+    pub fn includes_state_of(&self, other: &Self, height: Height) -> bool {
         self.0.starts_with(&other.0)
             && self
-                .shared_with(other)
+                .last_shared_height(other)
                 .is_none_or(|last_shared| height <= last_shared)
     }
 }

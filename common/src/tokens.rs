@@ -55,10 +55,10 @@ pub enum ParseTokenError {
     #[error(
         "expected an id of the form {ISSUED_PREFIX}<16 hexadecimal digits> or {INSTANCE_PREFIX}<label>"
     )]
-    Id,
+    MalformedId,
     /// The secret or the HMAC is missing or malformed.
     #[error("expected one line of the form <id>.<64 hexadecimal digits>[.<64 hexadecimal digits>]")]
-    Form,
+    MalformedLine,
 }
 
 impl fmt::Display for TokenId {
@@ -78,14 +78,14 @@ impl FromStr for TokenId {
             return label
                 .parse()
                 .map(Self::Instance)
-                .map_err(|_| ParseTokenError::Id);
+                .map_err(|_| ParseTokenError::MalformedId);
         }
 
         let digits = text
             .strip_prefix(ISSUED_PREFIX)
-            .ok_or(ParseTokenError::Id)?;
+            .ok_or(ParseTokenError::MalformedId)?;
         let mut number = [0; 8];
-        hex::decode_to_slice(digits, &mut number).map_err(|_| ParseTokenError::Id)?;
+        hex::decode_to_slice(digits, &mut number).map_err(|_| ParseTokenError::MalformedId)?;
         Ok(Self::Issued(number))
     }
 }
@@ -121,7 +121,7 @@ pub type CaHash = [u8; 32];
 
 fn parse_32_hex_bytes(text: &str) -> Result<[u8; 32], ParseTokenError> {
     let mut bytes = [0; 32];
-    hex::decode_to_slice(text, &mut bytes).map_err(|_| ParseTokenError::Form)?;
+    hex::decode_to_slice(text, &mut bytes).map_err(|_| ParseTokenError::MalformedLine)?;
     Ok(bytes)
 }
 
@@ -132,7 +132,7 @@ pub fn ca_hash_in(text: &str) -> Option<CaHash> {
 
 /// Parses `<id>.<64 hexadecimal digits>`, the form of both a token and a proof.
 fn parse_id_and_bytes(text: &str) -> Result<(TokenId, [u8; 32]), ParseTokenError> {
-    let (id, rest) = text.split_once('.').ok_or(ParseTokenError::Form)?;
+    let (id, rest) = text.split_once('.').ok_or(ParseTokenError::MalformedLine)?;
     let bytes = parse_32_hex_bytes(rest)?;
     Ok((id.parse()?, bytes))
 }

@@ -40,7 +40,7 @@ const TOOL_VARIABLES: [&str; 27] = [
 ///
 /// `program` names the running program, `help_command` is the command that lists its variables, and
 /// `is_setting` returns whether the program reads a variable.
-pub fn unread(
+pub fn unused_variable_warnings(
     mut names: Vec<String>,
     program: &str,
     help_command: &str,
@@ -75,7 +75,7 @@ mod tests {
             "RPC_PORT",
         ];
         let names = names.map(str::to_owned).into();
-        let found = unread(names, "node", "axolotl node --help", |name| {
+        let found = unused_variable_warnings(names, "node", "axolotl node --help", |name| {
             name == "RPC_PORT"
         });
         assert_eq!(

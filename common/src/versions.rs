@@ -52,12 +52,12 @@ impl Versions {
     }
 
     /// Returns whether the program supports a chain with these owners and, if any, their charter.
-    pub fn follows(&self, ownership: &Ownership) -> bool {
+    pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
         self.owners && (self.charter || ownership.charter.is_none())
     }
 
     /// Returns whether two programs have a version of the protocol in common.
-    pub const fn speaks_with(&self, other: &Self) -> bool {
+    pub const fn shares_protocol_with(&self, other: &Self) -> bool {
         self.protocol_from <= other.protocol_to && other.protocol_from <= self.protocol_to
     }
 }
@@ -102,8 +102,16 @@ mod tests {
             (range(4, 5), range(2, 3), false),
         ];
         for (one, other, expected) in table {
-            assert_eq!(one.speaks_with(&other), expected, "{one} and {other}");
-            assert_eq!(other.speaks_with(&one), expected, "{other} and {one}");
+            assert_eq!(
+                one.shares_protocol_with(&other),
+                expected,
+                "{one} and {other}"
+            );
+            assert_eq!(
+                other.shares_protocol_with(&one),
+                expected,
+                "{other} and {one}"
+            );
         }
     }
 }

@@ -308,7 +308,7 @@ impl Client {
             () = node.lost() => return Err(Silence::Lost),
         };
         match reply.head.zip(self.genesis()) {
-            Some((head, genesis)) if !head.is_of(&genesis) => Err(Silence::OtherChain),
+            Some((head, genesis)) if !head.is_of_chain(&genesis) => Err(Silence::OtherChain),
             _ => {
                 if reply.status.is_success() {
                     *node.answered_at() = Some(Instant::now());

@@ -93,10 +93,10 @@ impl KnownFloor {
         let is_listed = |name: &str| nodes.iter().any(|node| node.place.name == name);
         let mut entries = self.seen.iter();
         let lists_full_node =
-            entries.any(|(name, oldest)| is_listed(name) && origin.holds_all(*oldest));
+            entries.any(|(name, oldest)| is_listed(name) && origin.is_history_complete(*oldest));
 
         self.seen.retain(|name, oldest| {
-            is_listed(name) || (origin.holds_all(*oldest) && !lists_full_node)
+            is_listed(name) || (origin.is_history_complete(*oldest) && !lists_full_node)
         });
     }
 }

@@ -124,13 +124,13 @@ impl Node {
 
     /// Records a head that the node has shown.
     pub(crate) fn note_head(&self, head: HeadMark) {
-        self.head().raise(head);
+        self.head().raise_to(head);
     }
 
     /// Records the lowest height from which on the node holds every block.
     pub(crate) fn set_oldest(&self, height: Height, origin: Origin) {
         self.holds_all
-            .store(origin.holds_all(height), Ordering::Relaxed);
+            .store(origin.is_history_complete(height), Ordering::Relaxed);
         self.oldest.store(height.0, Ordering::Relaxed);
     }
 

@@ -114,7 +114,7 @@ impl Outbox {
             }
             let last = waiting.back_mut().expect("one was there, or was added");
             last.calls.extend(calls);
-            last.seen.raise(seen);
+            last.seen.raise_to(seen);
             last.sends.push((count, answer));
         }
         // The task is dropped only when the runtime shuts down.

@@ -350,7 +350,7 @@ impl Relay {
             && self
                 .client
                 .genesis()
-                .is_some_and(|genesis| seen.is_of(&genesis));
+                .is_some_and(|genesis| seen.is_of_chain(&genesis));
         if may_merge && let Some(outbox) = node.lanes.choose() {
             let (relay, target) = (self.clone(), Arc::clone(node));
             let request = move |calls: Vec<Bytes>, seen: HeadMark| {

@@ -186,7 +186,7 @@ fn begins_with_result(answer: &[u8]) -> bool {
 /// Returns the items of a node's answer as they were sent; `None` where it is no list.
 pub(crate) fn items(answer: &[u8]) -> Option<Result<Vec<&RawValue>, Refused>> {
     // The items stay text, however dense they are: only reserved keys are refused.
-    json::estimate(answer).ok()?;
+    json::estimate_memory(answer).ok()?;
     let members: ListMembers<'_> = serde_json::from_slice(answer).ok()?;
     match members.error {
         Some(refusal) => Some(Err(refusal)),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use alloy_primitives::Address;
-use axolotl_common::limits::BURST;
+use axolotl_common::limits::BURST_TRANSACTIONS;
 
 /// The address of a client; `None` where it is unknown.
 pub(crate) type ClientAddress = Option<IpAddr>;
@@ -70,7 +70,7 @@ pub(crate) struct Shedder {
     lowest_tip: Option<u128>,
     /// Transactions still to be shed, and when a pool was last full.
     back_off: HashMap<ClientAddress, (usize, Instant)>,
-    /// Transactions that arrived beyond the limit during this overload. The first [`BURST`] of them pass.
+    /// Transactions that arrived beyond the limit during this overload. The first [`BURST_TRANSACTIONS`] of them pass.
     excess: usize,
     last_excess: Instant,
     next_nonces: HashMap<Address, (u64, Instant)>,
@@ -126,7 +126,9 @@ impl Shedder {
         let is_below_share = own.is_none_or(|own| *own < self.limit / self.by_client.len());
         // A tip is only a claim here, so higher tips cannot use up the headroom for other addresses.
         let beyond = self.in_flight.saturating_sub(self.limit);
-        if self.excess <= BURST || (!backs_off && is_below_share && beyond < 3 * BURST) {
+        if self.excess <= BURST_TRANSACTIONS
+            || (!backs_off && is_below_share && beyond < 3 * BURST_TRANSACTIONS)
+        {
             return Pass::All;
         }
         let lowest = self
@@ -135,7 +137,7 @@ impl Shedder {
             .chain(self.window.lowest_tip)
             .min();
         lowest
-            .filter(|_| beyond < 2 * BURST)
+            .filter(|_| beyond < 2 * BURST_TRANSACTIONS)
             .map_or(Pass::Nothing, Pass::Above)
     }
 
@@ -161,7 +163,7 @@ impl Shedder {
             return true;
         }
         let (next, at) = self.next_nonces.entry(sender).or_insert((nonce, now));
-        if nonce > *next && self.excess > BURST {
+        if nonce > *next && self.excess > BURST_TRANSACTIONS {
             return false;
         }
         (*next, *at) = (nonce.saturating_add(1).max(*next), now);

@@ -44,7 +44,7 @@ pub(crate) fn read(call: &Call) -> Result<(Address, B256), Refused> {
     if !text.trim_start().starts_with('{') {
         return Err(Refused::invalid(TypedDataError::NoObject));
     }
-    if json::estimate(text.as_bytes()).map_err(Refused::invalid)? > MAX_DECODED_BYTES {
+    if json::estimate_memory(text.as_bytes()).map_err(Refused::invalid)? > MAX_DECODED_BYTES {
         return Err(Refused::invalid(TypedDataError::TooManyValues));
     }
     let data: TypedData = serde_json::from_str(&text).map_err(Refused::invalid)?;

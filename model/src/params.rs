@@ -157,7 +157,7 @@ impl ParamsState {
 
     fn add_block(&mut self, above: ParamsSchedule) {
         self.height = self.height.next();
-        self.schedule = Schedule(above.seen_from(self.height));
+        self.schedule = Schedule(above.as_of(self.height));
     }
 
     /// Returns the record that has just changed the reward, the fee recipient or permissions without an approval.
@@ -219,9 +219,9 @@ impl ParamsTheft {
             return None;
         }
         let below = state.schedule.0;
-        match below.with(change, state.height, &FixedParams::default()) {
+        match below.with_change(change, state.height, &FixedParams::default()) {
             Err(ParamsFault::Approved) if mutant == Mutant::CancelUndoesApproved => {
-                Some(below.after(change, state.height))
+                Some(below.with_change_unchecked(change, state.height))
             }
             above => above.ok(),
         }

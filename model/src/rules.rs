@@ -405,7 +405,7 @@ pub struct ChangeFacts {
 pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
     let seats = match mutant {
         Mutant::SilenceNotAsked => MovedSeats {
-            free: facts.seats.lost,
+            lost_and_replaceable: facts.seats.lost,
             ..facts.seats
         },
         Mutant::ResizedAtOnce => MovedSeats {

@@ -122,7 +122,11 @@ impl History {
     pub(crate) fn floor(&self, origin: Origin, head: Height) -> Height {
         let keep = match self.retention() {
             Retention::Blocks(keep) => keep.max(MIN_BLOCKS),
-            Retention::Bytes(_) if self.budget().is_some_and(|budget| budget.is_tight()) => {
+            Retention::Bytes(_)
+                if self
+                    .budget()
+                    .is_some_and(|budget| budget.is_nearly_used_up()) =>
+            {
                 MIN_BLOCKS
             }
             Retention::Bytes(_) | Retention::All => u64::MAX,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use axolotl_chain::Chain;
-use axolotl_common::proposal::Motion;
+use axolotl_common::proposal::ProposedChange;
 use axolotl_common::registry_api::ProposalReport;
 use axolotl_common::{
     BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
@@ -185,7 +185,7 @@ impl Node {
         let damaged =
             BlockRanges::from_iter(self.chain.repairs().damaged().borrow().iter().copied());
         damaged
-            .with(&self.chain.repairs().without_receipts())
+            .union(&self.chain.repairs().without_receipts())
             .coarsened(MAX_GAPS)
     }
 
@@ -200,7 +200,7 @@ impl Node {
         let change = self
             .waiting()
             .into_iter()
-            .rfind(|change| Motion::of(validators, &change.signed.record).is_some())?;
+            .rfind(|change| ProposedChange::of(validators, &change.signed.record).is_some())?;
         let ChangeReport {
             record, waits_for, ..
         } = self.report(&change);

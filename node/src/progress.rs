@@ -34,7 +34,12 @@ pub(crate) async fn run(
         tick.tick().await;
         let head = chain.head();
         let idle_ms = chain.params_above(&head).empty_block_interval_ms;
-        let limit = chain.spec().genesis.axolotl().timing.halted_after(idle_ms);
+        let limit = chain
+            .spec()
+            .genesis
+            .axolotl()
+            .timing
+            .halt_threshold(idle_ms);
         if head.height() != height || chain.lacks_state() {
             (height, since) = (head.height(), Instant::now());
         }

@@ -76,7 +76,7 @@ impl Pruner {
     async fn meet_budget(&mut self, below: Height, copies: &[PublicKey]) -> anyhow::Result<()> {
         self.measure().await?;
         let history = &self.node.history;
-        let excess = history.budget().map_or(0, |budget| budget.excess());
+        let excess = history.budget().map_or(0, |budget| budget.excess_bytes());
         let permitted = prunable_below(
             self.node.chain.origin(),
             history.is_full_copy(),
@@ -128,6 +128,6 @@ impl Pruner {
         let peers = self.peers().into_iter();
         let reports = peers.map(|(key, held)| (key, *held.end())).collect();
         self.heads
-            .needed(self.started.elapsed(), &self.node.key, &sets, &reports)
+            .lowest_needed_height(self.started.elapsed(), &self.node.key, &sets, &reports)
     }
 }

@@ -100,7 +100,7 @@ pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::
             left = chain
                 .repairs()
                 .without_receipts()
-                .within(&left)
+                .intersection(&left)
                 .without(&BlockRanges::of(asked, Height(u64::MAX)));
             tokio::time::sleep(RECEIPTS_PAUSE).await;
         }

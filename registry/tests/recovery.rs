@@ -100,7 +100,7 @@ async fn a_refused_registry_does_nothing_and_says_so() {
             number: 1,
             refusal: Some(Notice::new("other_store", "it is older")),
             recovery: Some(Box::new(RecoveryAnswer {
-                met: Some(met),
+                newest_registry_start: Some(met),
                 ..RecoveryAnswer::default()
             })),
         };
@@ -155,7 +155,7 @@ async fn answers_are_bounded() {
         (None, Some(ballot(1, u64::MAX)), 422),
     ] {
         let recovery = RecoveryAnswer {
-            met,
+            newest_registry_start: met,
             promised,
             ..RecoveryAnswer::default()
         };

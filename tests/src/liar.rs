@@ -23,7 +23,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
 };
 use axolotl_consensus::{
-    Message, Terms,
+    LeaderTerms, Message,
     message::{Payload, Proposal, SignedProposal},
     proposer_order,
 };
@@ -126,7 +126,7 @@ impl Liar {
         peers: BTreeMap<PublicKey, Vec<String>>,
         node: JsonRpc,
     ) -> anyhow::Result<Self> {
-        let record = document.epoch();
+        let record = document.first_epoch_record();
         let set = ValidatorSet::new(&document.chain(), &record, document.axolotl().quorum);
         let (spec, state) = ChainSpec::from_document(document)?;
         let state = MemoryState::from_diff(&state);
@@ -211,7 +211,7 @@ impl Liar {
             let builder = parent.builder();
             let builder = Some(&builder).filter(|_| height > 0);
             let next = Height(height + 1);
-            let terms = Terms::from(&self.spec.genesis);
+            let terms = LeaderTerms::from(&self.spec.genesis);
             let successor = successor_of(&parent.header);
             let order = proposer_order(next, &self.set, builder, successor, None, terms);
             if order.first() == Some(&self.key.public())

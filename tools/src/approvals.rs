@@ -171,7 +171,7 @@ impl Approver {
                 .iter()
                 .any(|one| one.key == **key && one.verify(&self.spec.chain, decision))
         };
-        let offline = self.spec.authorities.offline.as_ref();
+        let offline = self.spec.authorities.offline_keys.as_ref();
         offline.map_or(0, |offline| {
             offline
                 .threshold

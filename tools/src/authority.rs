@@ -228,7 +228,7 @@ impl HolderArgs {
         };
         let offline = spec
             .authorities
-            .offline
+            .offline_keys
             .as_ref()
             .with_context(|| format!("{genesis}: the genesis names no offline keys{advice}"))?;
         ensure!(

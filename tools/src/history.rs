@@ -90,7 +90,7 @@ impl<'a> HistoryReader<'a> {
         loop {
             let holds = history.holds();
             let work = self.offer(Some(holds.clone())).await?;
-            let left = work.missing.within(&holds);
+            let left = work.missing.intersection(&holds);
             if left.is_empty() || (work.request.is_none() && asked.elapsed() > IDLE_TIMEOUT) {
                 return Ok(work.missing);
             }

@@ -417,7 +417,7 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         .clone()
         .context("the chain of this record has no owners")?;
     ensure!(
-        ownership.owner_with(&approver.key.public()).is_some(),
+        ownership.owner_with_key(&approver.key.public()).is_some(),
         "{}: not the key of an owner in {}",
         approver.key.path().display(),
         args.file.display()

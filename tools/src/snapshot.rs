@@ -193,10 +193,10 @@ impl Verified {
         key: PublicKey,
         appointment: Option<&Appointment>,
     ) -> anyhow::Result<()> {
-        let last = self
-            .records
-            .last()
-            .map_or_else(|| self.spec.genesis.epoch(), |signed| signed.record.clone());
+        let last = self.records.last().map_or_else(
+            || self.spec.genesis.first_epoch_record(),
+            |signed| signed.record.clone(),
+        );
         restart::check_authority(&self.spec, last.ownership.as_deref(), key, appointment)
     }
 }

@@ -314,7 +314,11 @@ pub(crate) fn render(
         let summary = Colour::Yellow.paint(&maintenance::describe(reserved), colours);
         line(&mut text, &format!("Maintenance: {summary}"));
     }
-    if let Some(upgrade) = status.upgrade.as_ref().filter(|u| u.phase.is_shown()) {
+    if let Some(upgrade) = status
+        .upgrade
+        .as_ref()
+        .filter(|u| u.phase.is_shown_in_status())
+    {
         line(&mut text, &format!("Upgrade {upgrade}"));
     }
     if let Some(backup) = &status.backup {

@@ -46,7 +46,7 @@ impl<'a> Params<'a> {
         let each = self
             .0
             .iter()
-            .map(|raw| json::estimate(raw.get().as_bytes()));
+            .map(|raw| json::estimate_memory(raw.get().as_bytes()));
         let all: Result<usize, _> = each.sum();
         let all = all.map_err(|error| RpcError::invalid_params(error.to_string()))?;
         match u32::try_from(all) {

@@ -14,7 +14,7 @@ use alloy_primitives::B256;
 use axolotl_common::{
     Hash,
     genesis::{GenesisDocument, text_after_accounts},
-    text_hash::Beginning,
+    text_hash::HashedPrefix,
 };
 use axolotl_files::{At, FileError, read_if_there, remove_if_there, sync_dir, write_atomic};
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ const MAX_RECORD_BYTES: u64 = 2 << 20;
 #[derive(Serialize, Deserialize)]
 pub struct StagedAccounts {
     /// The text up to the end of the accounts.
-    pub text: Beginning,
+    pub text: HashedPrefix,
     /// Root of the state of block 0.
     pub state_root: Hash,
     /// The accounts in sum.

@@ -1,14 +1,14 @@
 //! What a node must know of a genesis to follow its chain: all but the accounts, which may take gigabytes.
 //!
 //! In the canonical form of a document the accounts come first. So the hash of the document is enough to check that the other
-//! fields are those at its end ([`Beginning`]). The root of the state follows from the accounts alone: the first block shows whether it
+//! fields are those at its end ([`HashedPrefix`]). The root of the state follows from the accounts alone: the first block shows whether it
 //! is right.
 
 use alloy_primitives::{B256, U256};
 use axolotl_common::{
     Hash,
     genesis::{GenesisDocument, GenesisError, text_after_accounts},
-    text_hash::Beginning,
+    text_hash::HashedPrefix,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -36,7 +36,7 @@ pub struct GenesisSummary {
     /// The accounts in sum, for messages only.
     funds: Funds,
     /// The text of the document up to the end of the accounts.
-    accounts: Beginning,
+    accounts: HashedPrefix,
 }
 
 /// Why a summary is not that of a genesis.
@@ -57,7 +57,7 @@ impl GenesisSummary {
         document: &GenesisDocument,
         state_root: B256,
         funds: Funds,
-        accounts: Beginning,
+        accounts: HashedPrefix,
     ) -> Option<Self> {
         text_after_accounts(document.value())?;
         Some(Self {
@@ -96,7 +96,7 @@ impl GenesisSummary {
     }
 
     /// Returns what stands for the text up to the end of the accounts.
-    pub fn accounts(&self) -> &Beginning {
+    pub fn accounts(&self) -> &HashedPrefix {
         &self.accounts
     }
 

@@ -26,13 +26,13 @@ fn known_and_unknown_forks_round_trip_through_their_names() {
     for text in ["", "Osaka", "fork-", "fork-x"] {
         assert!(text.parse::<Fork>().is_err(), "{text:?}");
     }
-    assert_eq!(Fork::NEWEST.name(), NAMES.last().copied());
+    assert_eq!(Fork::NEWEST.name(), FORK_NAMES.last().copied());
 }
 
 #[test]
 fn a_scheduled_fork_applies_from_its_height_unless_it_is_cancelled() {
     let schedule = ForkSchedule::default();
-    let next = schedule.with(activate(Fork::OSAKA, 20), Height(10), Fork::PRAGUE);
+    let next = schedule.with_change(activate(Fork::OSAKA, 20), Height(10), Fork::PRAGUE);
     let next = next.unwrap();
     for (height, fork) in [(11, Fork::PRAGUE), (19, Fork::PRAGUE), (20, Fork::OSAKA)] {
         assert_eq!(next.at(Height(height)), fork, "{height}");
@@ -42,12 +42,12 @@ fn a_scheduled_fork_applies_from_its_height_unless_it_is_cancelled() {
         (Fork::PRAGUE, Fork::OSAKA)
     );
     // The next one builds on it.
-    let later = next.with(activate(AMSTERDAM, 40), Height(20), Fork::PRAGUE);
+    let later = next.with_change(activate(AMSTERDAM, 40), Height(20), Fork::PRAGUE);
     let later = later.unwrap();
     assert_eq!(later.at(Height(39)), Fork::OSAKA);
     assert_eq!(later.at(Height(40)), AMSTERDAM);
     // Cancelled, the chain stays with the one before.
-    let cancelled = later.with(ForkChange::Cancel, Height(39), Fork::PRAGUE);
+    let cancelled = later.with_change(ForkChange::Cancel, Height(39), Fork::PRAGUE);
     assert_eq!(cancelled.unwrap().at(Height(1_000)), Fork::OSAKA);
 }
 
@@ -112,7 +112,7 @@ fn redundant_conflicting_or_late_fork_changes_are_refused() {
         ),
     ];
     for (schedule, change, height, of_genesis, fault) in table {
-        let refused = schedule.with(change, Height(height), of_genesis);
+        let refused = schedule.with_change(change, Height(height), of_genesis);
         assert_eq!(refused, Err(fault), "{change:?} at {height}");
     }
 }

@@ -8,7 +8,7 @@ use super::{GenesisDocument, text_after_accounts};
 use crate::{
     ids::Hash,
     json::dense_value,
-    text_hash::{Beginning, TextHasher},
+    text_hash::{HashedPrefix, TextHasher},
 };
 
 /// Longest text that is parsed. The largest set of validators and owners takes about 50 KB.
@@ -18,7 +18,7 @@ const MAX_TEXT_BYTES: usize = 4 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisExcerpt {
     /// The state of SHA-256 before `text`.
-    prefix: Beginning,
+    prefix: HashedPrefix,
     /// The rest of the document. It starts with the comma before a field, or with the opening brace
     /// if no field precedes it.
     text: String,
@@ -29,7 +29,7 @@ impl GenesisExcerpt {
     ///
     /// If the accounts are not in `document`, then `accounts` must be the state of SHA-256 after
     /// them.
-    pub fn of(document: &GenesisDocument, accounts: Option<&Beginning>) -> Option<Self> {
+    pub fn of(document: &GenesisDocument, accounts: Option<&HashedPrefix>) -> Option<Self> {
         let fields_after_alloc = document
             .value()
             .as_object()?
@@ -58,7 +58,7 @@ impl GenesisExcerpt {
         let mut hasher = TextHasher::default();
         hasher.update(prefix.as_bytes());
         Some(Self {
-            prefix: hasher.beginning(),
+            prefix: hasher.hashed_prefix(),
             text: text.to_owned(),
         })
     }

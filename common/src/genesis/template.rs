@@ -22,7 +22,7 @@ use crate::{
     membership::Member,
     owners::Founder,
     params::{AccountAddress, Wei},
-    text_hash::Beginning,
+    text_hash::HashedPrefix,
 };
 
 /// Largest template that is held in memory: some 25,000 accounts with a balance. Each node receives
@@ -52,21 +52,21 @@ pub struct GenesisTemplate {
     axolotl: Map<String, Value>,
     /// If the accounts are in a file and not in `document`: the state of SHA-256 after the
     /// canonical text up to their end.
-    accounts: Option<Beginning>,
+    accounts_hash_state: Option<HashedPrefix>,
 }
 
 /// A field in which a template and the genesis of a chain differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference {
+pub struct GenesisDifference {
     /// Path of the field.
     pub field: String,
     /// Value in the template, if there is one.
-    pub template: Option<Value>,
+    pub template_value: Option<Value>,
     /// Value in the genesis of the chain, if there is one.
-    pub chain: Option<Value>,
+    pub chain_value: Option<Value>,
 }
 
-impl Difference {
+impl GenesisDifference {
     /// Describes the first few differences, which suffice to recognise the chain.
     pub fn summary(differences: &[Self]) -> String {
         const MAX_LISTED: usize = 5;
@@ -82,10 +82,10 @@ impl Difference {
     }
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for GenesisDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let template = abbreviate(self.template.as_ref());
-        let chain = abbreviate(self.chain.as_ref());
+        let template = abbreviate(self.template_value.as_ref());
+        let chain = abbreviate(self.chain_value.as_ref());
         write!(f, "{}: {template}, the chain has {chain}", self.field)
     }
 }
@@ -130,16 +130,16 @@ impl GenesisTemplate {
         Ok(Self {
             document,
             axolotl,
-            accounts: None,
+            accounts_hash_state: None,
         })
     }
 
-    /// Replaces the template's accounts by accounts that stay in a file. `accounts` is the state of
+    /// Replaces the template's accounts by accounts that stay in a file. `accounts_hash_state` is the state of
     /// SHA-256 after the canonical text up to their end.
     #[must_use]
-    pub fn with_accounts_in_file(mut self, accounts: Beginning) -> Self {
+    pub fn with_accounts_in_file(mut self, accounts: HashedPrefix) -> Self {
         self.document.remove("alloc");
-        self.accounts = Some(accounts);
+        self.accounts_hash_state = Some(accounts);
         self
     }
 
@@ -185,12 +185,12 @@ impl GenesisTemplate {
         Self {
             document,
             axolotl,
-            accounts: None,
+            accounts_hash_state: None,
         }
     }
 
     /// Returns the keys that the template's owners list as the first validators. The list is empty
-    /// if there are no owners, or if they are malformed, which [`Self::form`] reports.
+    /// if there are no owners, or if they are malformed, which [`Self::build_genesis`] reports.
     pub fn validator_keys(&self) -> Vec<PublicKey> {
         let Some(owners) = self.axolotl.get("owners") else {
             return Vec::new();
@@ -207,7 +207,7 @@ impl GenesisTemplate {
     ///
     /// # Errors
     /// When the chain id or a field of the `axolotl` object is missing or wrong.
-    pub fn form(
+    pub fn build_genesis(
         &self,
         validators: &[Member],
         authority: &PublicKey,
@@ -233,14 +233,14 @@ impl GenesisTemplate {
         document.insert("axolotl".to_owned(), json!(axolotl));
         let document = Value::Object(document);
 
-        let Some(accounts) = &self.accounts else {
+        let Some(accounts) = &self.accounts_hash_state else {
             return GenesisDocument::from_value(document);
         };
 
         // The accounts are in a file, so the hash resumes from the state of SHA-256 after them.
         check_numbers(&document)?;
-        let hash =
-            genesis_hash(accounts, &document).ok_or(field_error("alloc", FieldFault::NotFirst))?;
+        let hash = genesis_hash(accounts, &document)
+            .ok_or(field_error("alloc", FieldFault::AllocNotFirst))?;
         GenesisDocument::without_alloc(document, hash)
     }
 
@@ -275,7 +275,7 @@ impl GenesisTemplate {
     ///
     /// This does not count as a difference. A script that regenerates its template at each start
     /// must still match the chain that it created with a release that had no such bound.
-    pub fn fixes_fee_unlike(&self, chain: &GenesisDocument) -> bool {
+    pub fn has_fixed_fee_that_chain_lacks(&self, chain: &GenesisDocument) -> bool {
         let has_fixed_fee = self
             .axolotl
             .get(super::FEE_MULTIPLE_FIELD)
@@ -285,9 +285,9 @@ impl GenesisTemplate {
 
     /// Returns the fields in which a chain's genesis contradicts this template, in field order.
     /// Defaults that were filled in when the genesis was built do not count.
-    pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
+    pub fn differences(&self, chain: &GenesisDocument) -> Vec<GenesisDifference> {
         let mut axolotl = self.axolotl.clone();
-        if self.fixes_fee_unlike(chain) {
+        if self.has_fixed_fee_that_chain_lacks(chain) {
             axolotl.remove(super::FEE_MULTIPLE_FIELD);
         }
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
@@ -310,13 +310,13 @@ impl GenesisTemplate {
 
         // Accounts in a file are compared by hash: together with the chain's other fields, the same
         // accounts yield the chain's genesis hash.
-        if let Some(accounts) = &self.accounts
+        if let Some(accounts) = &self.accounts_hash_state
             && genesis_hash(accounts, chain.value()) != Some(chain.hash())
         {
-            differences.push(Difference {
+            differences.push(GenesisDifference {
                 field: "alloc".to_owned(),
-                template: Some(format!("{} bytes of accounts", accounts.length()).into()),
-                chain: Some("other accounts".into()),
+                template_value: Some(format!("{} bytes of accounts", accounts.length()).into()),
+                chain_value: Some("other accounts".into()),
             });
         }
         differences
@@ -334,7 +334,7 @@ fn normalise<T: serde::Serialize + serde::de::DeserializeOwned>(value: Option<&m
 }
 
 /// Returns the hash of the genesis that consists of these accounts and these other fields.
-fn genesis_hash(accounts: &Beginning, other_fields: &Value) -> Option<Hash> {
+fn genesis_hash(accounts: &HashedPrefix, other_fields: &Value) -> Option<Hash> {
     accounts.hash_with(text_after_accounts(other_fields)?.as_bytes())
 }
 
@@ -345,7 +345,7 @@ fn collect_differences(
     template: &Value,
     chain: Option<&Value>,
     reports_extra_fields: bool,
-    differences: &mut Vec<Difference>,
+    differences: &mut Vec<GenesisDifference>,
 ) {
     // A genesis omits fields that are null or false, so such a value matches an absent field.
     let is_omitted = chain.is_none() && matches!(template, Value::Null | Value::Bool(false));
@@ -356,10 +356,10 @@ fn collect_differences(
     // Only two objects are compared field by field. Any other pair differs as a whole.
     let (Value::Object(template_fields), Some(Value::Object(chain_fields))) = (template, chain)
     else {
-        differences.push(Difference {
+        differences.push(GenesisDifference {
             field: path.to_owned(),
-            template: Some(template.clone()),
-            chain: chain.cloned(),
+            template_value: Some(template.clone()),
+            chain_value: chain.cloned(),
         });
         return;
     };
@@ -379,10 +379,10 @@ fn collect_differences(
             .iter()
             .filter(|(name, _)| !template_fields.contains_key(*name));
         for (name, value) in extra_fields {
-            differences.push(Difference {
+            differences.push(GenesisDifference {
                 field: format!("{path}.{name}"),
-                template: None,
-                chain: Some(value.clone()),
+                template_value: None,
+                chain_value: Some(value.clone()),
             });
         }
     }
@@ -426,7 +426,7 @@ mod tests {
 
     fn form(template: &GenesisTemplate) -> Result<GenesisDocument, GenesisError> {
         let authority = KeyPair::from_seed(&[9; 32]).public();
-        template.form(&validators(), &authority, 1_767_225_600)
+        template.build_genesis(&validators(), &authority, 1_767_225_600)
     }
 
     fn template(value: &Value) -> Result<GenesisTemplate, GenesisError> {
@@ -480,7 +480,7 @@ mod tests {
             let chain = form(&own).unwrap();
             let found = &chain.axolotl().timing;
             assert_eq!(found.batch_timeout_ms, batch_timeout, "{timing}");
-            assert_eq!(found.pause_ms(), pause, "{timing}");
+            assert_eq!(found.max_pause_ms(), pause, "{timing}");
             assert!(own.differences(&chain).is_empty(), "{timing}");
         }
     }

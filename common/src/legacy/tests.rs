@@ -48,7 +48,9 @@ fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
         counter: 1,
         id: StartId([0; 16]),
     };
-    let met = Promises::default().meet(&[start], false).unwrap();
+    let met = Promises::default()
+        .accept_registry(&[start], false)
+        .unwrap();
     let promised = met.promise(&Ballot { start, attempt: 4 }).unwrap();
     for promises in [Promises::default(), met, promised] {
         let legacy = borsh::to_vec(&(promises.met, promises.promised));

@@ -21,7 +21,7 @@ pub const MAX_EPOCH_STEP: u64 = 1_024;
 
 /// Returns whether a recovery record could still get a number above `epoch`, given that it must be
 /// within [`MAX_EPOCH_STEP`] of the epoch `in_force`.
-pub fn leaves_room(epoch: Epoch, in_force: Epoch) -> bool {
+pub fn leaves_room_for_recovery(epoch: Epoch, in_force: Epoch) -> bool {
     epoch.0.saturating_sub(in_force.0) < MAX_EPOCH_STEP
 }
 
@@ -44,7 +44,7 @@ pub enum PlannedFault {
     Kind(RecordKind),
     /// The record does not succeed the epoch in force.
     #[error("the record succeeds epoch {succeeds}, but the current epoch is {in_force}")]
-    Predecessor {
+    WrongPredecessor {
         /// Hash of the preceding record that the record names.
         succeeds: Hash,
         /// Hash of the record in force.
@@ -52,7 +52,7 @@ pub enum PlannedFault {
     },
     /// The number of the record is not above that of the epoch in force.
     #[error("epoch {number} does not come after epoch {in_force}")]
-    Number {
+    NumberTooLow {
         /// Number of the record.
         number: Epoch,
         /// The epoch in force.
@@ -62,7 +62,7 @@ pub enum PlannedFault {
     #[error(
         "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
     )]
-    Jump {
+    NumberTooHigh {
         /// Number of the record.
         number: Epoch,
         /// The epoch in force.
@@ -99,9 +99,9 @@ impl PlannedFault {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Kind(_) => "kind",
-            Self::Predecessor { .. } => "predecessor",
-            Self::Number { .. } => "number",
-            Self::Jump { .. } => "number_jump",
+            Self::WrongPredecessor { .. } => "predecessor",
+            Self::NumberTooLow { .. } => "number",
+            Self::NumberTooHigh { .. } => "number_jump",
             Self::Expired(_) => "expired",
             Self::Members(_) => "members",
             Self::MovesSeats => "moves_seats",
@@ -143,8 +143,8 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
 /// validator set, is signed by an authority, and follows the rules of the seats' owners.
 ///
 /// A change of forks or parameters depends on the chain's state, and is checked by
-/// [`ForkSchedule::with`](crate::ForkSchedule::with) and
-/// [`ParamsSchedule::with`](crate::ParamsSchedule::with). Whether a validator votes for a block
+/// [`ForkSchedule::with_change`](crate::ForkSchedule::with_change) and
+/// [`ParamsSchedule::with_change`](crate::ParamsSchedule::with_change). Whether a validator votes for a block
 /// with a valid record is decided in `axolotl_consensus::seats`.
 ///
 /// # Errors
@@ -156,7 +156,7 @@ pub fn check_planned(
     height: Height,
     signed: &SignedRecord,
 ) -> Result<(), PlannedFault> {
-    check_proposed(chain, authorities, validators, height, signed)?;
+    check_pending_record(chain, authorities, validators, height, signed)?;
     check_succession(chain, validators, &signed.record)?;
     Ok(check_consent(chain, validators, signed)?)
 }
@@ -167,7 +167,7 @@ pub fn check_planned(
 ///
 /// # Errors
 /// The first fault found.
-pub fn check_proposed(
+pub fn check_pending_record(
     chain: &ChainRef,
     authorities: &Authorities,
     validators: &ValidatorSet,
@@ -180,7 +180,7 @@ pub fn check_proposed(
     }
 
     if record.succeeds != validators.record_hash() {
-        return Err(PlannedFault::Predecessor {
+        return Err(PlannedFault::WrongPredecessor {
             succeeds: record.succeeds,
             in_force: validators.record_hash(),
         });
@@ -189,10 +189,10 @@ pub fn check_proposed(
     let number = record.number;
     let in_force = validators.epoch();
     if number <= in_force {
-        return Err(PlannedFault::Number { number, in_force });
+        return Err(PlannedFault::NumberTooLow { number, in_force });
     }
     if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(PlannedFault::Jump { number, in_force });
+        return Err(PlannedFault::NumberTooHigh { number, in_force });
     }
 
     if let Some(expiry_height) = record.expiry_height
@@ -206,7 +206,7 @@ pub fn check_proposed(
         return Err(PlannedFault::MovesSeats);
     }
 
-    if authorities.first.is_none() {
+    if authorities.genesis_key.is_none() {
         return Err(PlannedFault::FixedMembership);
     }
     match authorities.signer(chain, validators.ownership(), signed) {

@@ -7,7 +7,7 @@ use crate::{
     genesis::GenesisDocument,
     ids::{ChainRef, Epoch},
     owners::{Ownership, check_consent, check_succession},
-    recovery::{Sets, with_set},
+    recovery::{ValidatorSets, with_set_added},
 };
 
 /// A record in a list does not follow from those before it.
@@ -27,12 +27,16 @@ pub fn follow_records(
 ) -> Result<ValidatorSet, BrokenLineage> {
     let chain = genesis.chain();
     let authorities = genesis.axolotl().authorities();
-    let mut current_set = ValidatorSet::new(&chain, &genesis.epoch(), genesis.axolotl().quorum);
-    let mut sets = Sets::new();
+    let mut current_set = ValidatorSet::new(
+        &chain,
+        &genesis.first_epoch_record(),
+        genesis.axolotl().quorum,
+    );
+    let mut sets = ValidatorSets::new();
 
     for signed in records {
         let record = &signed.record;
-        sets = with_set(&sets, current_set.clone());
+        sets = with_set_added(&sets, current_set.clone());
 
         let is_valid_successor = record.succeeds == current_set.record_hash()
             && authorities.signer_among(&chain, &sets, signed).is_some()
@@ -82,7 +86,9 @@ pub fn follow_owners<'a>(
                 .check_approvals(chain, &decision, &signed.approvals)
                 .is_ok(),
             // The first owners of a chain need the approval of its offline keys, if it has any.
-            None => authorities.approve(chain, &decision, &signed.approvals) != Some(false),
+            None => {
+                authorities.offline_keys_approve(chain, &decision, &signed.approvals) != Some(false)
+            }
         };
 
         let is_valid_successor = record.number > last_epoch

@@ -9,18 +9,18 @@ pub struct MovedSeats {
     /// Nodes that lose their seat.
     pub lost: usize,
     /// Nodes that lose their seat and approve the record.
-    pub approving: usize,
+    pub lost_with_approval: usize,
     /// Nodes that lose their seat and may be replaced at once: they approve the record, or are
     /// silent, revoked, or the placeholder of a vacant seat.
-    pub free: usize,
+    pub lost_and_replaceable: usize,
 }
 
 impl MovedSeats {
     /// Returns whether a validator votes for the change at once. It does if the change only swaps
     /// replaceable nodes for as many others, only removes nodes that approve, or moves no seat.
     pub const fn is_immediate(self) -> bool {
-        let is_swap = self.gained == self.lost && self.free == self.lost;
-        let is_voluntary_exit = self.gained == 0 && self.approving == self.lost;
+        let is_swap = self.gained == self.lost && self.lost_and_replaceable == self.lost;
+        let is_voluntary_exit = self.gained == 0 && self.lost_with_approval == self.lost;
         is_swap || is_voluntary_exit
     }
 }

@@ -25,6 +25,6 @@ fn the_genesis_block_number_parses_in_each_notation_that_geth_accepts() {
 #[test]
 fn history_is_complete_only_if_it_includes_the_first_block_after_the_genesis() {
     let origin = Origin::at(Height(100));
-    assert!(origin.holds_all(Height(101)));
-    assert!(!origin.holds_all(Height(102)));
+    assert!(origin.is_history_complete(Height(101)));
+    assert!(!origin.is_history_complete(Height(102)));
 }

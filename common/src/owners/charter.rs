@@ -67,7 +67,7 @@ impl Charter {
 
 /// Returns the parts of a charter that only the owners may change: the fault model and the barred
 /// keys.
-pub(super) fn terms(ownership: &Ownership) -> Option<(FaultModel, &[PublicKey])> {
+pub(super) fn owner_controlled_terms(ownership: &Ownership) -> Option<(FaultModel, &[PublicKey])> {
     let charter = ownership.charter.as_ref()?;
     Some((charter.fault_model, &charter.barred))
 }
@@ -125,7 +125,7 @@ pub(super) fn check_charter(
         // A newly appointed registry must be able to finish the recovery that its predecessor
         // drafted. So a recovery record does not anchor its signer, and copies the charter.
         RecordKind::Recovery | RecordKind::Forced => old_charter == Some(new_charter),
-        _ => old.and_then(terms) == terms(new),
+        _ => old.and_then(owner_controlled_terms) == owner_controlled_terms(new),
     };
     if !is_allowed_for_kind {
         return Err(OwnerFault::Charter);

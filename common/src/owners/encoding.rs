@@ -18,7 +18,7 @@ const OWNERSHIP_TAG: u8 = 7;
 const OWNERSHIP_WITH_CHARTER_TAG: u8 = 8;
 
 /// Writes an enum, preceded by the ownership if there is one.
-pub(crate) fn write_owned(
+pub(crate) fn write_with_ownership(
     ownership: Option<&Ownership>,
     variant: &impl BorshSerialize,
     writer: &mut impl Write,
@@ -32,8 +32,8 @@ pub(crate) fn write_owned(
     variant.serialize(writer)
 }
 
-/// Reads what [`write_owned`] wrote.
-pub(crate) fn read_owned<T: BorshDeserialize>(
+/// Reads what [`write_with_ownership`] wrote.
+pub(crate) fn read_with_ownership<T: BorshDeserialize>(
     reader: &mut impl Read,
 ) -> io::Result<(Option<Ownership>, T)> {
     match u8::deserialize_reader(reader)? {

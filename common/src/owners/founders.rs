@@ -64,10 +64,10 @@ impl Founder {
 
 /// Why a text is not a valid [`Founder`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FounderSyntax {
+pub enum ParseFounderError {
     /// The name, the owner's key or the validator keys are missing.
     #[error("expected NAME,OWNER_KEY,VALIDATOR_KEY, with one validator key for each seat")]
-    Parts,
+    MissingPart,
     /// The name is invalid.
     #[error(transparent)]
     Name(#[from] OwnerNameError),
@@ -78,15 +78,15 @@ pub enum FounderSyntax {
 
 /// Reads `NAME,OWNER_KEY,VALIDATOR_KEY...`.
 impl FromStr for Founder {
-    type Err = FounderSyntax;
+    type Err = ParseFounderError;
 
-    fn from_str(text: &str) -> Result<Self, FounderSyntax> {
+    fn from_str(text: &str) -> Result<Self, ParseFounderError> {
         let parts: Vec<&str> = text.split(',').map(str::trim).collect();
         let [name, key, validators @ ..] = &parts[..] else {
-            return Err(FounderSyntax::Parts);
+            return Err(ParseFounderError::MissingPart);
         };
         if validators.is_empty() {
-            return Err(FounderSyntax::Parts);
+            return Err(ParseFounderError::MissingPart);
         }
 
         let validators = validators.iter().map(|key| key.parse());

@@ -6,7 +6,7 @@
 //! | planned, the first with owners | | of the new owners, besides the rules of a chain without owners |
 //! | fork, parameters | no | unless it only withdraws a proposal |
 //! | recovery | no | never |
-//! | forced | no | for the data loss ([`Authorities::consent_to`](crate::Authorities::consent_to)) |
+//! | forced | no | for the data loss ([`Authorities::has_data_loss_consent`](crate::Authorities::has_data_loss_consent)) |
 //! | restart | yes | always |
 //!
 //! In every kind of record, a node gains a seat only with the endorsement of the seat's owner, and
@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::{
     Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
     Tenure,
-    charter::{check_charter, terms},
+    charter::{check_charter, owner_controlled_terms},
     placeholder,
 };
 use crate::{
@@ -238,7 +238,7 @@ fn check_revocations(
     new: &Ownership,
 ) -> Result<(), OwnerFault> {
     for owner in &new.owners {
-        let old_owner = old.and_then(|old| old.owner_with(&owner.key));
+        let old_owner = old.and_then(|old| old.owner_with_key(&owner.key));
         if !has_valid_revocations(chain, old_owner, owner) {
             let owner = owner.name.clone();
             return Err(OwnerFault::Revocations { owner });
@@ -279,7 +279,10 @@ fn has_valid_revocations(chain: &ChainRef, old_owner: Option<&Owner>, owner: &Ow
 
 /// Returns the owners of whom a supermajority must approve a record; `None` if the record needs no
 /// approval of owners.
-pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'a Ownership> {
+pub fn deciding_owners<'a>(
+    old: &'a ValidatorSet,
+    record: &'a EpochRecord,
+) -> Option<&'a Ownership> {
     let new_owners = record.ownership.as_deref()?;
     let Some(old_owners) = old.ownership() else {
         // The first owners of a chain approve their own introduction, which proves that they hold
@@ -297,7 +300,7 @@ pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'
         RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw) => {
             let mut seats = record.members.iter().zip(&new_owners.seats);
             old_owners.shares() != new_owners.shares()
-                || terms(old_owners) != terms(new_owners)
+                || owner_controlled_terms(old_owners) != owner_controlled_terms(new_owners)
                 || seats.any(is_newly_vacant)
         }
         _ => true,
@@ -305,7 +308,7 @@ pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'
     needs_approval.then_some(old_owners)
 }
 
-/// Checks that a record has the approvals of its [`deciders`].
+/// Checks that a record has the approvals of its [`deciding_owners`].
 ///
 /// # Errors
 /// [`OwnerFault::NotApproved`].
@@ -314,7 +317,7 @@ pub fn check_consent(
     old: &ValidatorSet,
     signed: &SignedRecord,
 ) -> Result<(), OwnerFault> {
-    match deciders(old, &signed.record) {
+    match deciding_owners(old, &signed.record) {
         Some(owners) if !mutant!(OwnersNotAsked) => {
             let hash = signed.record.hash(chain);
             owners.check_approvals(chain, &Decision::Record { hash }, &signed.approvals)

@@ -4,10 +4,10 @@ use super::*;
 use crate::{
     Authorities, ChainId, Epoch, EpochRecord, ForkChange, Height, KeyPair, QuorumRule,
     SignedRecord, ValidatorSet,
-    membership::{PlannedFault, RecordKind, check_planned, check_proposed},
+    membership::{PlannedFault, RecordKind, check_pending_record, check_planned},
     recovery::{
-        ChainView, CheckDraft, ExecuteAdopted, Misplaced, PlaceError, Sets, place_record,
-        restart_record,
+        ChainView, CheckDraft, ExecuteAdopted, RecordRejection, RecordValidationError,
+        ValidatorSets, restart_record, validate_record,
     },
 };
 
@@ -38,8 +38,8 @@ fn member(node: u8) -> Member {
 
 fn authorities() -> Authorities {
     Authorities {
-        first: Some(key(99).public()),
-        offline: None,
+        genesis_key: Some(key(99).public()),
+        offline_keys: None,
     }
 }
 
@@ -76,7 +76,7 @@ fn next(old: &EpochRecord) -> EpochRecord {
         ownership: old
             .ownership
             .as_deref()
-            .map(Ownership::continued)
+            .map(Ownership::for_next_epoch)
             .map(Box::new),
         ..old.clone()
     }
@@ -169,7 +169,7 @@ fn governance_changes_need_approval_by_the_owners_of_over_two_thirds_of_the_seat
         let refused = Err(OwnerFault::NotApproved { have: 2, needed: 3 });
         assert_eq!(judged(&old, &record, &[1, 1, 2, 5, 9]), refused, "{place}");
         assert_eq!(judged(&old, &record, &[1, 2, 3]), Ok(()), "{place}");
-        let waits = check_proposed(
+        let waits = check_pending_record(
             &CHAIN,
             &authorities(),
             &set(&old),
@@ -300,7 +300,10 @@ fn consent_to_data_loss_needs_a_supermajority_of_owners_for_the_lost_epoch() {
             },
             owners,
         );
-        assert_eq!(authorities().consent_to(&CHAIN, &signed, &lost), consents);
+        assert_eq!(
+            authorities().has_data_loss_consent(&CHAIN, &signed, &lost),
+            consents
+        );
     }
     assert!(!authorities().may_stop(&key(1).public(), &lost));
 }
@@ -317,7 +320,10 @@ impl ExecuteAdopted for NoLedger {
         unreachable!("a restart adopts no block")
     }
 
-    fn execute(&self, _: &[u8]) -> Result<crate::recovery::Adopted<()>, PlaceError<()>> {
+    fn execute(
+        &self,
+        _: &[u8],
+    ) -> Result<crate::recovery::ExecutedAdoptedBlock<()>, RecordValidationError<()>> {
         unreachable!("a restart adopts no block")
     }
 }
@@ -333,14 +339,14 @@ fn a_restart_needs_endorsements_and_the_owners_approval() {
             head: Height(head),
             head_hash: base.1,
             validators: &validators,
-            previous: None,
-            sets: &Sets::from([(Epoch(0), set(&genesis()))]),
-            block_at: &|_| None,
+            previous_validators: None,
+            sets: &ValidatorSets::from([(Epoch(0), set(&genesis()))]),
+            block_hash_at: &|_| None,
         };
-        match place_record(&view, signed, None, &NoLedger) {
+        match validate_record(&view, signed, None, &NoLedger) {
             Ok(_) => "placed",
-            Err(PlaceError::Misplaced(why)) => Misplaced::code(&why),
-            Err(PlaceError::Storage(())) => "storage",
+            Err(RecordValidationError::Rejected(why)) => RecordRejection::code(&why),
+            Err(RecordValidationError::Storage(())) => "storage",
         }
     };
     let mut record = restart_record(&validators, base, (5..=8).map(member).collect());
@@ -372,9 +378,9 @@ fn a_forced_record_based_on_an_epoch_before_ownership_is_refused_without_a_confl
         head: Height(8),
         head_hash: Hash([1; 32]),
         validators: &validators,
-        previous: None,
-        sets: &Sets::from([(Epoch(0), set(&old)), (Epoch(1), set(&first))]),
-        block_at: &|_| None,
+        previous_validators: None,
+        sets: &ValidatorSets::from([(Epoch(0), set(&old)), (Epoch(1), set(&first))]),
+        block_hash_at: &|_| None,
     };
     let mut record = restart_record(
         &set(&old),
@@ -383,9 +389,9 @@ fn a_forced_record_based_on_an_epoch_before_ownership_is_refused_without_a_confl
     );
     record.kind = RecordKind::Forced;
     // Refused for its predecessor, before any statement or acknowledgement could make it a conflict.
-    let found = place_record(&view, &approved(&record, &[]), None, &NoLedger).map(drop);
+    let found = validate_record(&view, &approved(&record, &[]), None, &NoLedger).map(drop);
     assert!(
-        matches!(&found, Err(PlaceError::Misplaced(why)) if why.code() == "predecessor"),
+        matches!(&found, Err(RecordValidationError::Rejected(why)) if why.code() == "predecessor"),
         "{found:?}"
     );
 }

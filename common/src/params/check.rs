@@ -13,8 +13,8 @@ use crate::{
     genesis::{GenesisDocument, Timing},
     ids::Height,
     limits::{
-        BLOCK_BYTES, BlockLimits, CODE_BYTES, MAX_BLOCK_RECORD_BYTES, MIN_TRANSACTION_GAS,
-        SLOWEST_GAS_PER_MS, TRANSACTION_BYTES, check_time,
+        BlockLimits, MAX_BLOCK_BYTES_RANGE, MAX_BLOCK_RECORD_BYTES, MAX_CODE_BYTES_RANGE,
+        MAX_TRANSACTION_BYTES_RANGE, MIN_TRANSACTION_GAS, SLOWEST_GAS_PER_MS, check_execution_time,
     },
 };
 
@@ -230,7 +230,7 @@ impl FixedParams {
     ) -> Result<(), ParamsFault> {
         self.check_ranges(update)?;
 
-        if let Some(administrators) = update.roles() {
+        if let Some(administrators) = update.administrator_changes() {
             // The field `permissions_administrator` can only switch permissions on. Replacing
             // administrators takes the field `administrators`.
             if before.permissions && update.administrators.is_none() {
@@ -255,13 +255,21 @@ impl FixedParams {
     /// Checks each new value against its own bounds.
     fn check_ranges(&self, update: &ParamsUpdate) -> Result<(), ParamsFault> {
         check_range(Param::GasLimit, update.gas_limit, GAS_LIMIT_RANGE)?;
-        check_range(Param::MaxBlockBytes, update.max_block_bytes, BLOCK_BYTES)?;
+        check_range(
+            Param::MaxBlockBytes,
+            update.max_block_bytes,
+            MAX_BLOCK_BYTES_RANGE,
+        )?;
         check_range(
             Param::MaxTransactionBytes,
             update.max_transaction_bytes,
-            TRANSACTION_BYTES,
+            MAX_TRANSACTION_BYTES_RANGE,
         )?;
-        check_range(Param::MaxCodeBytes, update.max_code_bytes, CODE_BYTES)?;
+        check_range(
+            Param::MaxCodeBytes,
+            update.max_code_bytes,
+            MAX_CODE_BYTES_RANGE,
+        )?;
         check_range(
             Param::EmptyBlockInterval,
             update.empty_block_interval_ms,
@@ -271,7 +279,7 @@ impl FixedParams {
 
     /// Checks that a busy chain does not make blocks more rarely than an idle one.
     fn check_intervals(&self, params: &ChainParams) -> Result<(), ParamsFault> {
-        let pause_ms = params.timing(&self.timing).pause_ms();
+        let pause_ms = params.timing(&self.timing).max_pause_ms();
         let empty_ms = params.empty_block_interval_ms;
         if pause_ms > empty_ms {
             return Err(ParamsFault::Intervals { pause_ms, empty_ms });
@@ -290,13 +298,13 @@ impl FixedParams {
             return Ok(());
         };
 
-        let size = unstorable.needed;
+        let size = unstorable.largest_record;
         Err(ParamsFault::Unstorable {
             block: size.block,
             logs: size.logs,
             receipts: size.receipts,
             rest: size.epoch_record + size.proof + size.prefix,
-            gas_limit_max: unstorable.gas_limit_max.unwrap_or_default(),
+            gas_limit_max: unstorable.max_storable_gas_limit.unwrap_or_default(),
         })
     }
 
@@ -304,7 +312,7 @@ impl FixedParams {
     pub fn warnings(&self, params: &ChainParams) -> Vec<ParamsWarning> {
         let mut warnings = Vec::new();
 
-        if let Err(slow) = check_time(params.gas_limit, &self.timing) {
+        if let Err(slow) = check_execution_time(params.gas_limit, &self.timing) {
             warnings.push(ParamsWarning::SlowBlocks {
                 gas_limit: slow.gas_limit,
                 slowest_ms: slow.slowest_ms,

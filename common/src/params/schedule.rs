@@ -63,7 +63,7 @@ impl ParamsChange {
         before.permissions
             && self
                 .request()
-                .is_some_and(|request| request.values.roles().is_some())
+                .is_some_and(|request| request.values.administrator_changes().is_some())
     }
 
     /// Returns whether the change sets or cancels values that need the approval of offline keys:
@@ -133,7 +133,7 @@ impl ParamsSchedule {
 
     /// Returns the schedule as of a height: values scheduled at or below it move to `in_force`.
     #[must_use]
-    pub fn seen_from(&self, height: Height) -> Self {
+    pub fn as_of(&self, height: Height) -> Self {
         Self {
             in_force: self.at(height),
             next: self.next.filter(|next| next.height > height),
@@ -159,13 +159,13 @@ impl ParamsSchedule {
     ///
     /// # Errors
     /// When no block at this height may carry the change.
-    pub fn with(
+    pub fn with_change(
         &self,
         change: &ParamsChange,
         height: Height,
         fixed: &FixedParams,
     ) -> Result<Self, ParamsFault> {
-        let current = self.seen_from(height);
+        let current = self.as_of(height);
 
         match change {
             ParamsChange::Set(request) => {
@@ -204,13 +204,13 @@ impl ParamsSchedule {
             ParamsChange::Withdraw => {}
         }
 
-        Ok(current.after(change, height))
+        Ok(current.with_change_unchecked(change, height))
     }
 
-    /// Applies a change like [`Self::with`], but without checking it. This is for a change that a
+    /// Applies a change like [`Self::with_change`], but without checking it. This is for a change that a
     /// final block has already carried.
     #[must_use]
-    pub fn after(&self, change: &ParamsChange, height: Height) -> Self {
+    pub fn with_change_unchecked(&self, change: &ParamsChange, height: Height) -> Self {
         match change {
             ParamsChange::Set(request) => Self {
                 in_force: self.newest(),

@@ -13,7 +13,7 @@ fn carry(
     change: &ParamsChange,
     height: u64,
 ) -> Result<ParamsSchedule, ParamsFault> {
-    schedule.with(change, Height(height), &FixedParams::default())
+    schedule.with_change(change, Height(height), &FixedParams::default())
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn a_fee_multiple_parses_from_a_positive_integer_with_optional_x_or_from_none() 
     );
     assert_eq!(
         ["", "0", "-1", "1.5", "2gwei"].map(read),
-        [Err(NoFeeMultiple); 5]
+        [Err(ParseFeeMultipleError); 5]
     );
 }
 
@@ -321,15 +321,15 @@ fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
     assert_eq!(change.version(), 4);
 
     let (off, fixed) = (ParamsSchedule::default(), FixedParams::default());
-    let on = off.with(&change, Height(5), &fixed).unwrap();
+    let on = off.with_change(&change, Height(5), &fixed).unwrap();
     assert!(on.at(Height(6)).short_signatures && on.newest().version() == 4);
     assert_eq!(
-        on.with(&change, Height(6), &fixed),
+        on.with_change(&change, Height(6), &fixed),
         Err(ParamsFault::Unchanged)
     );
     let later = set(json!({ "short_signatures": true }), Some(50));
     assert_eq!(
-        off.with(&later, Height(5), &fixed),
+        off.with_change(&later, Height(5), &fixed),
         Err(ParamsFault::ShortSignaturesLater)
     );
 }

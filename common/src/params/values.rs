@@ -81,17 +81,17 @@ pub struct FeeMultiple(pub Option<NonZeroU64>);
 #[error(
     "expected a whole multiple of the base fee floor, such as 1 for a fixed fee, or `none` for no bound"
 )]
-pub struct NoFeeMultiple;
+pub struct ParseFeeMultipleError;
 
 impl FromStr for FeeMultiple {
-    type Err = NoFeeMultiple;
+    type Err = ParseFeeMultipleError;
 
-    fn from_str(text: &str) -> Result<Self, NoFeeMultiple> {
+    fn from_str(text: &str) -> Result<Self, ParseFeeMultipleError> {
         match text.trim().to_lowercase().as_str() {
             "none" => Ok(Self(None)),
             text => {
                 let multiple = text.strip_suffix('x').unwrap_or(text).parse();
-                Ok(Self(Some(multiple.map_err(|_| NoFeeMultiple)?)))
+                Ok(Self(Some(multiple.map_err(|_| ParseFeeMultipleError)?)))
             }
         }
     }

@@ -30,7 +30,7 @@ impl StartId {
 pub const MAX_COUNTER_STEP: u64 = 1 << 20;
 
 /// Returns the highest start counter that nodes accept from authorities below this generation.
-pub fn counters_before(generation: u64) -> u64 {
+pub fn max_counter_before_generation(generation: u64) -> u64 {
     generation.saturating_mul(MAX_COUNTER_STEP)
 }
 

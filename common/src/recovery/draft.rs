@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    Ballot, Finding, Obstacle, Sets, SignedStatement, StatementError, fewest_survivors, judge,
-    judge_forced,
+    Ballot, RecoveryAssessment, RecoveryObstacle, SignedStatement, StatementError, ValidatorSets,
+    assess_statements, assess_statements_forced, min_survivors,
 };
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
@@ -39,7 +39,7 @@ pub struct Handover {
 
 /// Returns an upper bound on the longest message that the authority signs in a recovery of `n`
 /// validators without owners. That message is the directive which carries the record.
-pub fn recovery_message_bytes(n: usize) -> usize {
+pub fn max_recovery_message_bytes(n: usize) -> usize {
     /// Each statement holds, for every validator, its signature in two certificates and one vote.
     const PER_VALIDATOR_IN_STATEMENT: usize = 2 * 96 + 150;
     /// The rest of a validator's statement, its seat, and the acknowledgements of the seat's old
@@ -94,7 +94,7 @@ pub enum DraftError {
     Statement(#[from] StatementError),
     /// The statements do not permit a recovery.
     #[error("{0}")]
-    Obstacle(#[from] Obstacle),
+    Obstacle(#[from] RecoveryObstacle),
     /// The draft differs from what follows from its statements.
     #[error("{0}")]
     Contradiction(&'static str),
@@ -124,7 +124,7 @@ impl DraftError {
         match self {
             // The record may be valid, and refer to an epoch that this node does not know.
             Self::Statement(StatementError::UnknownEpoch(_))
-            | Self::Obstacle(Obstacle::UnknownEpoch(_)) => false,
+            | Self::Obstacle(RecoveryObstacle::UnknownEpoch(_)) => false,
             _ => true,
         }
     }
@@ -135,13 +135,13 @@ impl DraftError {
 pub enum AcknowledgementFault {
     /// The acknowledgements are of several ballots, or of a ballot below the draft's.
     #[error("the acknowledgements are from different ballots")]
-    Ballots,
+    MixedBallots,
     /// An acknowledgement has an invalid signature.
     #[error("invalid acknowledgement from {0}")]
     Signature(PublicKey),
-    /// Too few validators of the governing epoch staged the draft; see [`check_witnesses`].
+    /// Too few validators of the governing epoch staged the draft; see [`check_governing_acknowledgements`].
     #[error("staged by {have} validators of the adopted block ({needed} required)")]
-    Witnesses {
+    TooFewOfGoverningSet {
         /// Validators of that epoch that have staged the draft.
         have: usize,
         /// How many of them are required.
@@ -177,8 +177,8 @@ pub enum AcknowledgementFault {
 pub fn check_draft(
     chain: &ChainRef,
     draft: &EpochRecord,
-    sets: &Sets,
-) -> Result<Finding, DraftError> {
+    sets: &ValidatorSets,
+) -> Result<RecoveryAssessment, DraftError> {
     use DraftError::Contradiction;
 
     let handover = draft.handover.as_deref().ok_or(DraftError::NoHandover)?;
@@ -203,21 +203,21 @@ pub fn check_draft(
         .map(|signed| &signed.statement)
         .collect();
     let assessment = if draft.kind == RecordKind::Forced {
-        judge_forced(&statements, sets)?
+        assess_statements_forced(&statements, sets)?
     } else {
-        judge(&statements, sets)?
+        assess_statements(&statements, sets)?
     };
 
-    let old_epoch = assessment.succeeded();
+    let old_epoch = assessment.predecessor_epoch();
     let old_set = sets
         .get(&old_epoch)
-        .ok_or(Obstacle::UnknownEpoch(old_epoch))?;
+        .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
     if draft.succeeds != old_set.record_hash() || draft.number <= old_epoch {
         return Err(Contradiction("it does not succeed the epoch that was lost"));
     }
 
     let draft_base = (draft.base_height, handover.base);
-    if draft_base != assessment.base() || handover.adopted != assessment.adopted.is_some() {
+    if draft_base != assessment.base() || handover.adopted != assessment.adopted_lock.is_some() {
         return Err(Contradiction("its base does not match its statements"));
     }
 
@@ -255,7 +255,7 @@ pub fn check_draft(
 /// Checks that enough nodes staged a record before it was signed:
 ///
 /// - A quorum of the new set, so that a node with the base survives a loss in the new epoch too.
-/// - [`fewest_survivors`] of the old set, so that a registry which takes over from a lost one
+/// - [`min_survivors`] of the old set, so that a registry which takes over from a lost one
 ///   reaches a node that holds the draft.
 ///
 /// # Errors
@@ -280,7 +280,7 @@ pub fn check_acknowledgements(
     for acknowledgement in &signed.acknowledgements {
         let ballot = acknowledgement.ballot;
         if Some(ballot) != common_ballot || ballot < handover.ballot {
-            return Err(AcknowledgementFault::Ballots.into());
+            return Err(AcknowledgementFault::MixedBallots.into());
         }
         if !acknowledgement.verify(chain, &draft_hash) {
             return Err(AcknowledgementFault::Signature(acknowledgement.member).into());
@@ -295,7 +295,7 @@ pub fn check_acknowledgements(
     // After an operator has accepted data loss, one member of the old set is enough.
     let required_old_signers = match signed.record.kind {
         RecordKind::Forced => 1,
-        _ => fewest_survivors(old_set),
+        _ => min_survivors(old_set),
     };
     if new_signers < new_set.quorum() || old_signers < required_old_signers {
         return Err(AcknowledgementFault::TooFew {
@@ -311,9 +311,9 @@ pub fn check_acknowledgements(
 
 /// Returns the validator set that voted on the block which a record adopts, if that block carries a
 /// planned record. Only then does this set differ from the one that the record succeeds.
-pub fn adopting_set<'a>(
+pub fn voters_of_adopted_block<'a>(
     chain: &ChainRef,
-    sets: &'a Sets,
+    sets: &'a ValidatorSets,
     record: &EpochRecord,
 ) -> Option<&'a ValidatorSet> {
     let handover = record.handover.as_deref()?;
@@ -334,7 +334,11 @@ pub fn adopting_set<'a>(
 
 /// Returns how many members of `set` have acknowledged a record. Only the first acknowledgement of
 /// each member is verified.
-pub fn witnesses(chain: &ChainRef, signed: &SignedRecord, set: &ValidatorSet) -> usize {
+pub fn count_acknowledgements(
+    chain: &ChainRef,
+    signed: &SignedRecord,
+    set: &ValidatorSet,
+) -> usize {
     let draft_hash = signed.record.hash(chain);
     let first_acknowledgements = set.members().iter().filter_map(|member| {
         signed
@@ -356,7 +360,7 @@ pub fn witnesses(chain: &ChainRef, signed: &SignedRecord, set: &ValidatorSet) ->
 ///
 /// # Errors
 /// When too few members have acknowledged the record.
-pub fn check_witnesses(
+pub fn check_governing_acknowledgements(
     chain: &ChainRef,
     signed: &SignedRecord,
     governing: &ValidatorSet,
@@ -365,10 +369,10 @@ pub fn check_witnesses(
         return Ok(());
     }
 
-    let have = witnesses(chain, signed, governing);
-    let needed = fewest_survivors(governing);
+    let have = count_acknowledgements(chain, signed, governing);
+    let needed = min_survivors(governing);
     if have < needed {
-        return Err(AcknowledgementFault::Witnesses { have, needed }.into());
+        return Err(AcknowledgementFault::TooFewOfGoverningSet { have, needed }.into());
     }
     Ok(())
 }
@@ -377,7 +381,7 @@ pub fn check_witnesses(
 ///
 /// That is so under the `byzantine` fault model, because the registry may have signed the first
 /// draft, and shown the record only to other nodes. `validators` is the set in force at this node.
-pub fn is_binding(validators: &ValidatorSet, staged: &EpochRecord) -> bool {
+pub fn is_staged_draft_binding(validators: &ValidatorSet, staged: &EpochRecord) -> bool {
     let staged_fault_model = staged.charter().map(|charter| charter.fault_model);
     let is_byzantine = validators.fault_model() == FaultModel::Byzantine
         || staged_fault_model == Some(FaultModel::Byzantine);

@@ -5,14 +5,14 @@
 //! 1. The surviving validators *seal*: they durably promise not to vote again in the epoch. Each
 //!    then signs a [`Statement`] of its last block and its lock. A node refuses to seal while the
 //!    chain may be alive ([`Veto`]), and obeys no outdated registry or ballot ([`Promises`]).
-//! 2. The statements determine the *base*, the last block of the old epoch ([`Finding`]). The base
+//! 2. The statements determine the *base*, the last block of the old epoch ([`RecoveryAssessment`]). The base
 //!    is the highest final block that they report, or a locked block directly above that. The
 //!    recovery *adopts* such a locked block, which makes it final.
 //! 3. The registry writes a *draft*: an unsigned epoch record with the new validators, the
 //!    statements and the base ([`Handover`]). Nodes *stage* the draft, that is, store it durably,
 //!    and each answers with an [`Acknowledgement`].
 //! 4. The registry signs the draft, and each node checks the record against its own chain
-//!    ([`place_record`]).
+//!    ([`validate_record`]).
 //!
 //! A *forced* recovery takes the same steps with too few survivors, after an operator has accepted
 //! data loss. With no survivor at all, the chain needs a [`restart`].
@@ -21,10 +21,9 @@
 //! them before it stages or accepts a record, and the simulator drives both. `docs/recovery.md`
 //! explains why the protocol is safe.
 
+pub mod assessment;
 pub mod ballot;
 pub mod draft;
-pub mod judge;
-pub mod place;
 pub mod promises;
 pub mod restart;
 #[cfg(test)]
@@ -32,23 +31,27 @@ mod size_tests;
 pub mod statement;
 #[cfg(test)]
 mod tests;
+pub mod validation;
 pub mod veto;
 
-pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId, counters_before};
+pub use assessment::{
+    MAX_KNOWN_EPOCHS, RecoveryAssessment, RecoveryObstacle, ValidatorSets, assess_statements,
+    assess_statements_forced, min_survivors, safety_margin, with_set_added,
+};
+pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId, max_counter_before_generation};
 pub use draft::{
-    Acknowledgement, AcknowledgementFault, DraftError, Handover, adopting_set,
-    check_acknowledgements, check_draft, check_witnesses, is_binding, recovery_message_bytes,
-    witnesses,
-};
-pub use judge::{
-    Finding, KNOWN_EPOCHS, Obstacle, Sets, condition_margin, fewest_survivors, judge, judge_forced,
-    with_set,
-};
-pub use place::{
-    Adopted, BlockFault, ChainView, CheckDraft, Conflict, ExecuteAdopted, MalformedRecord,
-    Misplaced, PlaceError, Placed, Void, ends_epoch, place_draft, place_record,
+    Acknowledgement, AcknowledgementFault, DraftError, Handover, check_acknowledgements,
+    check_draft, check_governing_acknowledgements, count_acknowledgements, is_staged_draft_binding,
+    max_recovery_message_bytes, voters_of_adopted_block,
 };
 pub use promises::{PromiseRefusal, Promises};
-pub use restart::{RESTART_STEP, RestartFault, check_restart, old_validator, restart_record};
+pub use restart::{
+    RESTART_EPOCH_STEP, RestartFault, check_restart, find_reused_validator, restart_record,
+};
 pub use statement::{SealNote, SignedStatement, StatedLock, Statement, StatementError};
-pub use veto::{Sight, Veto, veto};
+pub use validation::{
+    BlockFault, ChainView, CheckDraft, Conflict, ExecuteAdopted, ExecutedAdoptedBlock,
+    InvalidRecord, MalformedRecord, RecordRejection, RecordValidationError, ValidatedRecord,
+    proves_epoch_ended, validate_draft, validate_record,
+};
+pub use veto::{Veto, VetoInputs, veto};

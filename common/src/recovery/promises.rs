@@ -9,10 +9,10 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, counters_before};
+use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, max_counter_before_generation};
 use crate::{
     ids::Epoch,
-    mandate::{Mandate, Unanchored, read_tail, write_tail},
+    mandate::{Mandate, UnanchoredAppointment, read_tail, write_tail},
     membership::ValidatorSet,
     mutant,
 };
@@ -41,7 +41,7 @@ pub enum PromiseRefusal {
     OtherStart(Ballot),
     /// The node has answered a higher ballot.
     #[error("ballot {ballot} is below {promised}, which this node has answered")]
-    Below {
+    BallotTooLow {
         /// The ballot of the directive.
         ballot: Ballot,
         /// The highest ballot that the node answered.
@@ -49,7 +49,7 @@ pub enum PromiseRefusal {
     },
     /// The number of the start or of the attempt is higher than an honest registry ever goes.
     #[error("its number {number} is more than {MAX_COUNTER_STEP} above the last one, {last}")]
-    Jump {
+    NumberTooHigh {
         /// Number of the start or of the attempt.
         number: u64,
         /// The last number that the node knows.
@@ -65,8 +65,8 @@ impl PromiseRefusal {
             Self::OtherStore(_) => "other_store",
             Self::NotAppointed(_) => "not_appointed",
             Self::OtherStart(_) => "other_start",
-            Self::Below { .. } => "ballot_below",
-            Self::Jump { .. } => "number_jump",
+            Self::BallotTooLow { .. } => "ballot_below",
+            Self::NumberTooHigh { .. } => "number_jump",
         }
     }
 }
@@ -74,7 +74,7 @@ impl PromiseRefusal {
 /// Checks that a counter is at most [`MAX_COUNTER_STEP`] above its last known value.
 fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
     if number.saturating_sub(last) > MAX_COUNTER_STEP && !mutant!(NumbersJump) {
-        return Err(PromiseRefusal::Jump { number, last });
+        return Err(PromiseRefusal::NumberTooHigh { number, last });
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ pub struct Promises {
     /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
     /// the earlier values of `met` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
-    pub provisional: Option<(Unanchored, (Option<RegistryStart>, u64))>,
+    pub provisional: Option<(UnanchoredAppointment, (Option<RegistryStart>, u64))>,
 }
 
 impl Promises {
@@ -100,7 +100,11 @@ impl Promises {
     ///
     /// # Errors
     /// When the node must refuse the registry.
-    pub fn meet(self, starts: &[RegistryStart], take_over: bool) -> Result<Self, PromiseRefusal> {
+    pub fn accept_registry(
+        self,
+        starts: &[RegistryStart],
+        take_over: bool,
+    ) -> Result<Self, PromiseRefusal> {
         let last_counter = self.met.map_or(0, |start| start.counter);
         self.accept_current_start(last_counter, starts, take_over)
     }
@@ -108,7 +112,7 @@ impl Promises {
     /// Returns the promises that still bind the node, without those made under an appointment that
     /// [has lapsed](Unanchored::has_lapsed). Seals and staged drafts never lapse.
     #[must_use]
-    pub fn in_force(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
+    pub fn still_binding(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
         let Some((appointment, (earlier_start, earlier_generation))) = self.provisional else {
             return self;
         };
@@ -129,12 +133,12 @@ impl Promises {
         }
     }
 
-    /// Accepts a registry like [`Self::meet_under`], on a chain with offline keys. There a takeover
+    /// Accepts a registry like [`Self::accept_registry_under_mandate`], on a chain with offline keys. There a takeover
     /// needs an authority of a higher generation than the last registry had.
     ///
     /// # Errors
     /// When the node must refuse the registry.
-    pub fn meet_appointed(
+    pub fn accept_registry_with_offline_keys(
         self,
         mandate: Mandate,
         starts: &[RegistryStart],
@@ -147,14 +151,14 @@ impl Promises {
             return Err(PromiseRefusal::NotAppointed(self.generation));
         }
 
-        self.meet_under(mandate, starts, take_over)
+        self.accept_registry_under_mandate(mandate, starts, take_over)
     }
 
-    /// Accepts a registry like [`Self::meet`], on a chain whose authority can be replaced.
+    /// Accepts a registry like [`Self::accept_registry`], on a chain whose authority can be replaced.
     ///
     /// # Errors
     /// When the node must refuse the registry.
-    pub fn meet_under(
+    pub fn accept_registry_under_mandate(
         self,
         mandate: Mandate,
         starts: &[RegistryStart],
@@ -164,9 +168,9 @@ impl Promises {
         // key could raise the counter on some nodes, step by step, until no value suits all nodes.
         let generation = mandate.generation;
         let accepted = if mutant!(StartsRatchet) {
-            self.meet(starts, take_over)?
+            self.accept_registry(starts, take_over)?
         } else {
-            self.accept_current_start(counters_before(generation), starts, take_over)?
+            self.accept_current_start(max_counter_before_generation(generation), starts, take_over)?
         };
 
         // If the appointment lapses, the node returns to its last promises that were not
@@ -233,7 +237,7 @@ impl Promises {
         if let Some(promised) = self.promised
             && *ballot < promised
         {
-            return Err(PromiseRefusal::Below {
+            return Err(PromiseRefusal::BallotTooLow {
                 ballot: *ballot,
                 promised,
             });
@@ -284,13 +288,13 @@ mod tests {
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
         let none = Promises::default();
         let met = |promises: Promises, starts: &[RegistryStart], take_over| {
-            promises.meet(starts, take_over).map(|p| p.met)
+            promises.accept_registry(starts, take_over).map(|p| p.met)
         };
         assert_eq!(met(none, &[a], false), Ok(Some(a)));
-        let after_a = none.meet(&[a], false).unwrap();
+        let after_a = none.accept_registry(&[a], false).unwrap();
         assert_eq!(met(after_a, &[a], false), Ok(Some(a)));
         assert_eq!(met(after_a, &[a, b, c], false), Ok(Some(c)));
-        let after_b = after_a.meet(&[a, b], false).unwrap();
+        let after_b = after_a.accept_registry(&[a, b], false).unwrap();
         assert!(met(after_b, &[a], false).is_err(), "an older store");
         assert!(
             met(after_b, &copy, false).is_err(),
@@ -298,7 +302,7 @@ mod tests {
         );
         assert!(met(after_b, &[], false).is_err());
         assert_eq!(met(after_b, &copy, true), Ok(Some(start(9, 9))));
-        let taken = after_b.meet(&copy, true).unwrap();
+        let taken = after_b.accept_registry(&copy, true).unwrap();
         assert!(
             met(taken, &[a, b, c], false).is_err(),
             "the former one is out"
@@ -308,7 +312,7 @@ mod tests {
     #[test]
     fn a_ballot_below_the_promised_one_or_of_another_registry_start_is_refused() {
         let (a, b) = (start(1, 1), start(2, 2));
-        let met_a = Promises::default().meet(&[a], false).unwrap();
+        let met_a = Promises::default().accept_registry(&[a], false).unwrap();
         assert!(
             Promises::default().check(&ballot(a, 1)).is_err(),
             "nobody was met"
@@ -324,7 +328,7 @@ mod tests {
             "to look is not to promise"
         );
         // The next start, whose counter is higher.
-        let met_b = promised.meet(&[a, b], false).unwrap();
+        let met_b = promised.accept_registry(&[a, b], false).unwrap();
         assert!(met_b.check(&ballot(a, 9)).is_err(), "a has spoken its last");
         assert_eq!(met_b.check(&ballot(b, 1)), Ok(()));
         // The promise survives a take-over: the counter of the new start must be above all that were seen.
@@ -332,7 +336,7 @@ mod tests {
         let taken = met_b
             .promise(&ballot(b, 1))
             .unwrap()
-            .meet(&[low], true)
+            .accept_registry(&[low], true)
             .unwrap();
         assert!(taken.check(&ballot(low, 5)).is_err());
     }
@@ -341,18 +345,20 @@ mod tests {
     fn a_new_authority_generation_can_take_over_after_a_thief_used_the_highest_counter() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
         let robbed = Promises::default()
-            .meet_appointed(mandate(0), &[highest], false)
+            .accept_registry_with_offline_keys(mandate(0), &[highest], false)
             .unwrap();
         let refusal = |starts: &[RegistryStart]| {
             robbed
-                .meet_appointed(mandate(0), starts, true)
+                .accept_registry_with_offline_keys(mandate(0), starts, true)
                 .unwrap_err()
                 .code()
         };
         assert_eq!(refusal(&[highest, above]), "number_jump");
         assert_eq!(refusal(&[start(1, 1)]), "not_appointed");
         for node in [robbed, Promises::default()] {
-            let met = node.meet_appointed(mandate(1), &[above], true).unwrap();
+            let met = node
+                .accept_registry_with_offline_keys(mandate(1), &[above], true)
+                .unwrap();
             assert_eq!((met.met, met.generation), (Some(above), 1));
         }
     }
@@ -360,11 +366,14 @@ mod tests {
     #[test]
     fn a_start_counter_or_attempt_number_that_jumps_too_far_is_refused() {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
-        let met = Promises::default().meet(&[a], false).unwrap();
-        assert_eq!(met.meet(&[a, far], false).map(|p| p.met), Ok(Some(far)));
+        let met = Promises::default().accept_registry(&[a], false).unwrap();
+        assert_eq!(
+            met.accept_registry(&[a, far], false).map(|p| p.met),
+            Ok(Some(far))
+        );
         for counter in [6 + MAX_COUNTER_STEP, u64::MAX] {
             for take_over in [false, true] {
-                let jump = met.meet(&[a, start(counter, 3)], take_over);
+                let jump = met.accept_registry(&[a, start(counter, 3)], take_over);
                 assert_eq!(jump.map_err(|why| why.code()), Err("number_jump"));
             }
         }

@@ -9,7 +9,7 @@
 //!
 //! 1. If the genesis names offline keys, enough of their holders must approve the record
 //!    ([`check_restart`]). So must the owners, if the seats have any.
-//! 2. No member has the key or the volume of an earlier validator ([`old_validator`]), so each vote
+//! 2. No member has the key or the volume of an earlier validator ([`find_reused_validator`]), so each vote
 //!    counts on only one of the two chains.
 //! 3. A node with other blocks above the base does not follow the record. If offline keys or owners
 //!    approved the record, the node stops, as after any conflict. Otherwise the node refuses the
@@ -18,7 +18,7 @@
 //!    takes effect by an operator's command, or on a node that fetches the blocks of the new epoch
 //!    and has decided none by votes.
 
-use super::{Ballot, Handover, RegistryStart, Sets, StartId};
+use super::{Ballot, Handover, RegistryStart, StartId, ValidatorSets};
 use crate::{
     authority::{Authorities, Decision},
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
@@ -31,7 +31,7 @@ use crate::{
 /// The gap covers the epochs that the lost validators may have reached since their last backup.
 /// A wider one would soon use up the [`MAX_EPOCH_STEP`] numbers above a block, and no restart
 /// could go back to that block any more.
-pub const RESTART_STEP: u64 = MAX_EPOCH_STEP / 16;
+pub const RESTART_EPOCH_STEP: u64 = MAX_EPOCH_STEP / 16;
 
 /// Why the record of a restart is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,12 +53,12 @@ pub enum RestartFault {
         "the chain was restarted elsewhere without this chain's newest blocks, or the authority key is compromised; compare \
          both chains, and stop one of them"
     )]
-    ChainGoesOn,
+    ChainHasContinued,
     /// Only the authority signed the record, without the approval of offline keys.
     #[error(
         "this restart takes effect only by an operator's command, or through the blocks of its epoch"
     )]
-    Alone,
+    SignedByAuthorityOnly,
 }
 
 impl RestartFault {
@@ -69,8 +69,8 @@ impl RestartFault {
             Self::NotApproved => "restart_not_approved",
             Self::Owners(_) => "restart_owners",
             Self::OldValidator(_) => "restart_old_validator",
-            Self::ChainGoesOn => "restart_chain_goes_on",
-            Self::Alone => "restart_alone",
+            Self::ChainHasContinued => "restart_chain_goes_on",
+            Self::SignedByAuthorityOnly => "restart_alone",
         }
     }
 }
@@ -89,7 +89,7 @@ pub fn restart_record(
     };
 
     EpochRecord {
-        number: Epoch(predecessor.epoch().0 + RESTART_STEP),
+        number: Epoch(predecessor.epoch().0 + RESTART_EPOCH_STEP),
         kind: RecordKind::Restart,
         succeeds: predecessor.record_hash(),
         members,
@@ -122,14 +122,17 @@ pub fn check_restart(
     }
 
     let hash = record.hash(chain);
-    match authorities.approve(chain, &Decision::Record { hash }, &signed.approvals) {
+    match authorities.offline_keys_approve(chain, &Decision::Record { hash }, &signed.approvals) {
         Some(false) => Err(RestartFault::NotApproved),
         None | Some(true) => Ok(()),
     }
 }
 
 /// Returns the first member that has the key or the volume of a validator of these sets.
-pub fn old_validator<'a>(members: &'a [Member], sets: &Sets) -> Option<&'a Member> {
+pub fn find_reused_validator<'a>(
+    members: &'a [Member],
+    sets: &ValidatorSets,
+) -> Option<&'a Member> {
     members.iter().find(|member| {
         sets.values()
             .flat_map(|set| set.members())

@@ -165,7 +165,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
                 refusal: Some(Notice::new("c", "x".repeat(1 << 10))),
                 recovery: Some(Box::new(RecoveryAnswer {
                     generation: u64::MAX,
-                    met: Some(BALLOT.start),
+                    newest_registry_start: Some(BALLOT.start),
                     promised: Some(BALLOT),
                     sealed: Some(Epoch(MAX_HEIGHT)),
                     staged: Some(StagedDraft {
@@ -175,7 +175,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
                     record: Some(Box::new(record)),
                     // An answer about an epoch holds nothing else.
                     successor: None,
-                    survey: None,
+                    seal_preview: None,
                     locked: Some(Box::new(planned)),
                     statement: Some(Box::new(statement(n, seen))),
                     acknowledgement: Some(acknowledgement),
@@ -201,7 +201,7 @@ fn the_size_estimate_of_a_recovery_directive_is_a_close_upper_bound() {
             ..draft(n, n, Some(HASH)).with_signature(SIGNATURE)
         };
         let directive = SignedDirective::unsigned(1, KEY, 1, Directive::EpochRecord { record });
-        let (largest, estimate) = (directive.sign_bytes().len(), recovery_message_bytes(n));
+        let (largest, estimate) = (directive.sign_bytes().len(), max_recovery_message_bytes(n));
         assert!(
             (largest..largest * 4 / 3).contains(&estimate),
             "{n}: {largest}, {estimate}"

@@ -9,7 +9,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Ballot, Sets};
+use super::{Ballot, ValidatorSets};
 use crate::{
     certificate::{CertificateError, CommitCertificate},
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
@@ -151,7 +151,7 @@ impl Statement {
     ///
     /// # Errors
     /// The first fault found.
-    pub fn check(&self, chain: &ChainRef, sets: &Sets) -> Result<(), StatementError> {
+    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), StatementError> {
         use StatementError::{Certificate, Malformed, Proof, UnknownEpoch};
 
         if self.seen.len() > MAX_MEMBERS {
@@ -213,7 +213,7 @@ impl SignedStatement {
     ///
     /// # Errors
     /// The first fault found.
-    pub fn check(&self, chain: &ChainRef, sets: &Sets) -> Result<(), StatementError> {
+    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), StatementError> {
         let author = &self.statement.author;
         if !author.verify(&self.statement.signed_bytes(chain), &self.signature) {
             return Err(StatementError::Signature(*author));

@@ -1,4 +1,4 @@
-mod placing;
+mod record_validation;
 
 use super::*;
 use crate::{
@@ -43,7 +43,7 @@ fn set(number: u64, seeds: &[u8]) -> ValidatorSet {
 }
 
 /// Epoch 0 with members 1 to n; epoch 1, planned, with 2 to n + 1.
-fn sets(n: u8) -> Sets {
+fn sets(n: u8) -> ValidatorSets {
     let first: Vec<u8> = (1..=n).collect();
     let next: Vec<u8> = (2..=n + 1).collect();
     [(Epoch(0), set(0, &first)), (Epoch(1), set(1, &next))].into()
@@ -124,8 +124,11 @@ fn statement(seed: u8, lock: Option<StatedLock>) -> Statement {
     }
 }
 
-fn judged(statements: &[Statement], sets: &Sets) -> Result<Finding, Obstacle> {
-    judge(&statements.iter().collect::<Vec<_>>(), sets)
+fn judged(
+    statements: &[Statement],
+    sets: &ValidatorSets,
+) -> Result<RecoveryAssessment, RecoveryObstacle> {
+    assess_statements(&statements.iter().collect::<Vec<_>>(), sets)
 }
 
 #[test]
@@ -133,11 +136,11 @@ fn required_survivors_match_the_documented_table_for_both_fault_models() {
     for (n, crash, byzantine) in [(3, 1, 1), (4, 2, 3), (5, 2, 3), (7, 3, 5), (10, 4, 7)] {
         let seeds: Vec<u8> = (1..=n).collect();
         let set = set(0, &seeds);
-        assert_eq!(fewest_survivors(&set), crash, "n = {n}");
-        assert_eq!(condition_margin(crash, &set), 0, "n = {n}");
-        assert!(condition_margin(crash - 1, &set) < 0, "n = {n}");
+        assert_eq!(min_survivors(&set), crash, "n = {n}");
+        assert_eq!(safety_margin(crash, &set), 0, "n = {n}");
+        assert!(safety_margin(crash - 1, &set) < 0, "n = {n}");
         let faults = i64::try_from(set.rule().byzantine_faults(set.len())).unwrap();
-        let fewest = (1..=set.len()).find(|s| condition_margin(*s, &set) >= faults);
+        let fewest = (1..=set.len()).find(|s| safety_margin(*s, &set) >= faults);
         assert_eq!(fewest, Some(byzantine), "n = {n}");
     }
 }
@@ -154,7 +157,7 @@ fn the_highest_lock_of_the_governing_epoch_is_adopted() {
     let other = statement(3, Some(lock(1, 7, A, &[2, 3, 4])));
     let found = judged(&[low, high, other], &sets).unwrap();
     assert_eq!(found.base(), (H.next(), B));
-    assert_eq!(found.holders, [key(2).public()]);
+    assert_eq!(found.block_holders, [key(2).public()]);
     assert_eq!((found.survivors.len(), found.margin), (3, 1));
 }
 
@@ -162,14 +165,14 @@ fn the_highest_lock_of_the_governing_epoch_is_adopted() {
 fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
     let sets = sets(4);
     let too_few = |have| {
-        Err(Obstacle::TooFew {
+        Err(RecoveryObstacle::TooFewSurvivors {
             epoch: Epoch(0),
             have,
             needed: 2,
             n: 4,
         })
     };
-    assert_eq!(judged(&[], &sets), Err(Obstacle::Nobody));
+    assert_eq!(judged(&[], &sets), Err(RecoveryObstacle::NoStatements));
     assert_eq!(judged(&[statement(1, None)], &sets), too_few(1));
     let twice = [statement(1, None), statement(1, None)];
     assert_eq!(judged(&twice, &sets), too_few(1), "one author twice");
@@ -188,7 +191,7 @@ fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
     stale.last_vote = Some(vote(2, 0, 0, VoteKind::Precommit, A));
     let all = [witness.clone(), stale.clone(), statement(3, None)];
     let found = judged(&all, &sets).unwrap();
-    assert_eq!(found.ignored.len(), 1);
+    assert_eq!(found.ignored_authors.len(), 1);
     assert!(!found.survivors.contains(&key(2).public()));
     stale.last_vote = Some(vote(2, 0, 1, VoteKind::Precommit, A));
     assert_eq!(judged(&[witness, stale], &sets).unwrap().survivors.len(), 2);
@@ -219,7 +222,7 @@ fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
         vote(2, 1, 0, VoteKind::Prevote, A),
     );
     assert_eq!(survivors(before, Epoch(1)), Ok(2));
-    let alone = Err(Obstacle::TooFew {
+    let alone = Err(RecoveryObstacle::TooFewSurvivors {
         epoch: Epoch(1),
         have: 1,
         needed: 2,
@@ -242,7 +245,7 @@ fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too
     };
     let found = judged(&[carrying(2, 1), carrying(3, 1)], &sets).unwrap();
     assert_eq!(
-        (found.planned, found.succeeded()),
+        (found.planned_epoch, found.predecessor_epoch()),
         (Some(Epoch(1)), Epoch(1))
     );
     // Member 1 is not in epoch 1, and a member that sealed only epoch 0 may vote in epoch 1.
@@ -254,7 +257,7 @@ fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too
         assert!(
             matches!(
                 refused,
-                Err(Obstacle::TooFew {
+                Err(RecoveryObstacle::TooFewSurvivors {
                     epoch: Epoch(1),
                     have: 1,
                     ..
@@ -273,14 +276,14 @@ fn conflicting_locks_of_one_round_or_conflicting_heads_prevent_a_recovery() {
     ];
     let refused = judged(&lies, &sets(4));
     assert!(
-        matches!(refused, Err(Obstacle::Misbehaviour { .. })),
+        matches!(refused, Err(RecoveryObstacle::ConflictingLocks { .. })),
         "{refused:?}"
     );
     let mut fork = statement(2, None);
     fork.head_hash = A;
     let refused = judged(&[statement(1, None), fork], &sets(4));
     assert!(
-        matches!(refused, Err(Obstacle::TwoHeads { .. })),
+        matches!(refused, Err(RecoveryObstacle::ConflictingHeads { .. })),
         "{refused:?}"
     );
 }

@@ -8,19 +8,19 @@ const STARTUP_VETO_PERIOD: Duration = Duration::from_secs(10);
 
 /// What a node knows about the liveness of its chain.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight {
+pub struct VetoInputs {
     /// Time since the start of the process.
-    pub running: Duration,
+    pub uptime: Duration,
     /// Time since votes last decided a block in this process. Blocks from sync, replay or adoption
     /// do not count.
-    pub decided: Option<Duration>,
+    pub since_last_decision: Option<Duration>,
     /// Time since this process last had heartbeats from a quorum that may vote.
-    pub contact: Option<Duration>,
+    pub since_quorum_heartbeats: Option<Duration>,
     /// How long a decided block or a quorum's heartbeats prevent a seal. The genesis sets this.
-    pub limit: Duration,
+    pub veto_period: Duration,
     /// Number of validators, including this node, that are not sealed, may vote, and have answered
     /// a ping within 5 s.
-    pub unsealed: usize,
+    pub reachable_unsealed: usize,
     /// The epoch's quorum.
     pub quorum: usize,
 }
@@ -33,7 +33,7 @@ pub enum Veto {
         "a block was finalised {:.1} s ago, less than {} s",
         .age.as_secs_f64(), .limit.as_secs_f64()
     )]
-    Decided {
+    RecentBlock {
         /// Time since the decision.
         age: Duration,
         /// Time for which such a block prevents a seal.
@@ -52,7 +52,7 @@ pub enum Veto {
         "a quorum sent heartbeats {:.1} s ago, less than {} s",
         .age.as_secs_f64(), .limit.as_secs_f64()
     )]
-    Contact {
+    RecentHeartbeats {
         /// Time since those heartbeats.
         age: Duration,
         /// Time for which they prevent a seal.
@@ -63,45 +63,45 @@ pub enum Veto {
         "this node started {:.1} s ago, less than {} s",
         .0.as_secs_f64(), STARTUP_VETO_PERIOD.as_secs_f64()
     )]
-    Settling(Duration),
+    RecentStart(Duration),
 }
 
 impl Veto {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Decided { .. } => "veto_decided",
+            Self::RecentBlock { .. } => "veto_decided",
             Self::QuorumInReach { .. } => "veto_quorum",
-            Self::Contact { .. } => "veto_contact",
-            Self::Settling(_) => "veto_settling",
+            Self::RecentHeartbeats { .. } => "veto_contact",
+            Self::RecentStart(_) => "veto_settling",
         }
     }
 }
 
 /// Returns why the node would not seal now, if there is a reason.
-pub fn veto(inputs: &Sight) -> Option<Veto> {
-    let limit = inputs.limit;
+pub fn veto(inputs: &VetoInputs) -> Option<Veto> {
+    let limit = inputs.veto_period;
 
-    if let Some(age) = inputs.decided
+    if let Some(age) = inputs.since_last_decision
         && age < limit
     {
-        return Some(Veto::Decided { age, limit });
+        return Some(Veto::RecentBlock { age, limit });
     }
 
-    if inputs.unsealed >= inputs.quorum {
+    if inputs.reachable_unsealed >= inputs.quorum {
         return Some(Veto::QuorumInReach {
-            unsealed: inputs.unsealed,
+            unsealed: inputs.reachable_unsealed,
             quorum: inputs.quorum,
         });
     }
 
-    if let Some(age) = inputs.contact
+    if let Some(age) = inputs.since_quorum_heartbeats
         && age < limit
     {
-        return Some(Veto::Contact { age, limit });
+        return Some(Veto::RecentHeartbeats { age, limit });
     }
 
-    (inputs.running < STARTUP_VETO_PERIOD).then_some(Veto::Settling(inputs.running))
+    (inputs.uptime < STARTUP_VETO_PERIOD).then_some(Veto::RecentStart(inputs.uptime))
 }
 
 #[cfg(test)]
@@ -110,71 +110,71 @@ mod tests {
 
     #[test]
     fn a_node_refuses_to_seal_while_the_chain_may_be_alive() {
-        let dead = Sight {
-            running: Duration::from_secs(60),
-            decided: Some(Duration::from_secs(15)),
-            contact: Some(Duration::from_secs(15)),
-            limit: Duration::from_secs(15),
-            unsealed: 2,
+        let dead = VetoInputs {
+            uptime: Duration::from_secs(60),
+            since_last_decision: Some(Duration::from_secs(15)),
+            since_quorum_heartbeats: Some(Duration::from_secs(15)),
+            veto_period: Duration::from_secs(15),
+            reachable_unsealed: 2,
             quorum: 3,
         };
         let seconds = Duration::from_secs;
         let table = [
             (dead, None),
             (
-                Sight {
-                    decided: None,
+                VetoInputs {
+                    since_last_decision: None,
                     ..dead
                 },
                 None,
             ),
             (
-                Sight {
-                    running: seconds(10),
+                VetoInputs {
+                    uptime: seconds(10),
                     ..dead
                 },
                 None,
             ),
             (
-                Sight {
-                    decided: Some(Duration::from_millis(14_900)),
+                VetoInputs {
+                    since_last_decision: Some(Duration::from_millis(14_900)),
                     ..dead
                 },
                 Some("a block was finalised"),
             ),
             (
-                Sight {
-                    decided: None,
-                    contact: Some(Duration::from_millis(14_900)),
+                VetoInputs {
+                    since_last_decision: None,
+                    since_quorum_heartbeats: Some(Duration::from_millis(14_900)),
                     ..dead
                 },
                 Some("a quorum sent heartbeats 14.9 s ago"),
             ),
             (
-                Sight {
-                    unsealed: 3,
+                VetoInputs {
+                    reachable_unsealed: 3,
                     ..dead
                 },
                 Some("3 unsealed"),
             ),
             (
-                Sight {
-                    unsealed: 4,
+                VetoInputs {
+                    reachable_unsealed: 4,
                     ..dead
                 },
                 Some("4 unsealed"),
             ),
             (
-                Sight {
-                    running: Duration::from_millis(9_900),
-                    decided: None,
+                VetoInputs {
+                    uptime: Duration::from_millis(9_900),
+                    since_last_decision: None,
                     ..dead
                 },
                 Some("this node started"),
             ),
             (
-                Sight {
-                    limit: seconds(16),
+                VetoInputs {
+                    veto_period: seconds(16),
                     ..dead
                 },
                 Some("a block was finalised 15.0 s ago, less than 16 s"),

@@ -25,7 +25,7 @@ pub const BLOCKS_PATH: &str = "/blocks";
 /// Header with the [`SnapshotTicket`] as JSON.
 pub const SNAPSHOT_TICKET_HEADER: &str = "axolotl-ticket";
 /// The valid CPU limits of a backup, in per cent of one core.
-pub const CPU_PERCENTS: RangeInclusive<u8> = 1..=100;
+pub const CPU_PERCENT_RANGE: RangeInclusive<u8> = 1..=100;
 /// The default CPU limit of a backup: a tenth of a machine with two cores.
 pub const DEFAULT_CPU_PERCENT: u8 = 20;
 
@@ -145,7 +145,7 @@ pub struct ArchiveProgress {
     /// How far the archive reaches, as the archiver found by reading it. If this is present, the
     /// registry ignores all other fields except `archive` and `growing_timeline`.
     #[serde(rename = "found", default, skip_serializing_if = "Option::is_none")]
-    pub found: Option<ArchiveEnd>,
+    pub archive_end: Option<ArchiveEnd>,
     /// The archive that the report is about. The registry remembers it once it holds `archived`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<KnownArchive>,
@@ -172,7 +172,7 @@ pub struct ArchiveProgress {
 pub struct KnownArchive {
     /// Hash of the archive's directory, or of its bucket and prefix.
     #[serde(rename = "place")]
-    pub place: Hash,
+    pub location_hash: Hash,
     /// Fingerprint of the archive's encryption key.
     pub key: Hash,
     /// Whether this is the archive at `BACKUP_URL`, whose archiver the registry runs.
@@ -207,7 +207,7 @@ pub struct ArchiveEnd {
     pub validators: Vec<PublicKey>,
     /// The commit certificate of the block at `frontier`, if `validators` decided that block.
     #[serde(rename = "last", default, skip_serializing_if = "Option::is_none")]
-    pub last: Option<CommitCertificate>,
+    pub frontier_certificate: Option<CommitCertificate>,
     /// A height at which the nodes have a different block than the archive. `certificate` then
     /// proves the archived block, if votes decided it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

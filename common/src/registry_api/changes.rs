@@ -11,7 +11,7 @@ use crate::{
     genesis::Timing,
     ids::{Epoch, Hash, NodeId},
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
-    owners::{OwnerName, Ownership, Share, deciders},
+    owners::{OwnerName, Ownership, Share, deciding_owners},
     params::{ParamsChange, ParamsSchedule},
     quorum::QuorumRule,
 };
@@ -65,12 +65,12 @@ pub struct ChangeReport {
     /// `axolotl_status` with the parameter `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
-    pub review: Option<Box<Review>>,
+    pub review: Option<Box<RecordReview>>,
 }
 
 /// Everything that an approver needs to judge a record and compute its hash, even offline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Review {
+pub struct RecordReview {
     /// Chain id.
     pub chain_id: u64,
     /// Hash of the genesis document.
@@ -127,7 +127,7 @@ impl ChangeReport {
             owners: shares_of(record.ownership.as_deref()),
             seats: seats.collect(),
             first_owners: record.ownership.is_some() && validators.ownership().is_none(),
-            deciders: shares_of(deciders(validators, record)),
+            deciders: shares_of(deciding_owners(validators, record)),
             params: record.kind.params().cloned(),
             approvals: signed.approvals.len(),
             waits_for,

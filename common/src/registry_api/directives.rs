@@ -16,7 +16,7 @@ use crate::{
     ids::{Epoch, Height, NodeId},
     membership::{EpochRecord, SignedRecord},
     recovery::{Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement},
-    short_form::{Signable, Subject},
+    short_form::{ShortFormSubject, SignableMessage},
 };
 
 /// An instruction from the registry to a node, sent on the node's control stream.
@@ -207,11 +207,11 @@ pub struct SignedDirective {
 
 impl SignedDirective {
     /// Returns what the authority signs, in its long or its [short form](crate::short_form).
-    pub fn signable(&self) -> Signable {
-        Signable {
-            subject: Subject::Directive(self.chain_id),
+    pub fn signable(&self) -> SignableMessage {
+        SignableMessage {
+            subject: ShortFormSubject::Directive(self.chain_id),
             number: self.number,
-            long: self.sign_bytes(),
+            long_form: self.sign_bytes(),
         }
     }
 
@@ -286,7 +286,7 @@ pub struct ControlAnswer {
 pub struct RecoveryAnswer {
     /// The newest start of a registry that was introduced to the node by [`Directive::Meet`].
     #[serde(rename = "met")]
-    pub met: Option<RegistryStart>,
+    pub newest_registry_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node met that start.
     #[serde(default)]
     pub generation: u64,
@@ -304,10 +304,10 @@ pub struct RecoveryAnswer {
     pub successor: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::SealPreview`]: the statement that the node would make.
     #[serde(rename = "survey")]
-    pub survey: Option<Box<SealPreview>>,
+    pub seal_preview: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
     pub statement: Option<Box<SignedStatement>>,
-    /// Sent with `survey` or `statement`: the planned record in the block that the node is locked
+    /// Sent with `seal_preview` or `statement`: the planned record in the block that the node is locked
     /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locked: Option<Box<SignedRecord>>,

@@ -114,12 +114,12 @@ pub struct DataBudget {
 impl DataBudget {
     /// Returns whether at least three quarters of the budget are used. The node then stops
     /// backfilling, and the chain needs full copies.
-    pub fn is_tight(&self) -> bool {
+    pub fn is_nearly_used_up(&self) -> bool {
         self.used_bytes >= self.limit_bytes / 4 * 3
     }
 
     /// Returns by how many bytes the budget is exceeded.
-    pub fn excess(&self) -> u64 {
+    pub fn excess_bytes(&self) -> u64 {
         self.used_bytes.saturating_sub(self.limit_bytes)
     }
 }

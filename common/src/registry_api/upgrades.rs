@@ -9,14 +9,14 @@ use super::Notice;
 use crate::ids::NodeId;
 
 /// Default of [`UpgradeRequest::node_timeout_s`].
-pub const NODE_TIMEOUT_S: u64 = 60;
+pub const DEFAULT_NODE_TIMEOUT_S: u64 = 60;
 
 fn default_max_unavailable() -> usize {
     1
 }
 
 fn default_node_timeout_s() -> u64 {
-    NODE_TIMEOUT_S
+    DEFAULT_NODE_TIMEOUT_S
 }
 
 /// Body of `POST /upgrade`, which starts a rolling upgrade.
@@ -82,7 +82,7 @@ impl UpgradePhase {
     }
 
     /// Returns whether `axolotl status` mentions an upgrade that is in this phase.
-    pub const fn is_shown(self) -> bool {
+    pub const fn is_shown_in_status(self) -> bool {
         !matches!(self, Self::Completed)
     }
 

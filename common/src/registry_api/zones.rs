@@ -26,7 +26,7 @@ pub struct ZoneStatus {
     pub validators: Vec<NodeId>,
     /// Number of voting validators outside this zone.
     #[serde(rename = "left")]
-    pub left: usize,
+    pub voters_outside: usize,
     /// The effect of the zone's loss on the chain.
     pub loss: ZoneLoss,
     /// Why an operator would be needed, and what the registry cannot know in advance.

@@ -27,7 +27,7 @@ fn short_forms_of_records_and_directives_match_their_golden_bytes() {
         [&b"axolotl/short/1\0"[..], kind, &number, &digest].concat()
     };
     let (id, record) = (7_u64.to_le_bytes(), record(5));
-    let short = record.signable(&CHAIN).bytes(Form::Short);
+    let short = record.signable(&CHAIN).bytes(SignatureForm::Short);
     let kind = [&[0][..], &id, &[0xaa; 32]].concat();
     assert_eq!(short, golden(&kind, &record.sign_bytes(&CHAIN)));
     assert_eq!(short.len(), 97);
@@ -39,7 +39,7 @@ fn short_forms_of_records_and_directives_match_their_golden_bytes() {
 
     let probe = directive(5, Directive::Probe);
     assert_eq!(
-        probe.signable().bytes(Form::Short),
+        probe.signable().bytes(SignatureForm::Short),
         golden(&[&[1][..], &id].concat(), &probe.sign_bytes())
     );
 }
@@ -64,7 +64,7 @@ fn a_long_or_short_form_signature_verifies_only_for_the_signed_message() {
         directive(6, Directive::Probe).signable(),
         directive(5, Directive::KeepHistory).signable(),
     ];
-    for form in [Form::Long, Form::Short] {
+    for form in [SignatureForm::Long, SignatureForm::Short] {
         for (signed, message) in all.iter().enumerate() {
             let signature = key.sign(&message.clone().bytes(form));
             for (shown, other) in all.iter().enumerate() {
@@ -79,7 +79,7 @@ fn a_long_or_short_form_signature_verifies_only_for_the_signed_message() {
 fn a_signature_over_a_short_form_with_the_wrong_record_number_is_invalid() {
     let key = KeyPair::from_seed(&[9; 32]);
     let lie = ShortForm {
-        subject: Subject::Record(CHAIN),
+        subject: ShortFormSubject::Record(CHAIN),
         number: 6,
         digest: record(5).hash(&CHAIN),
     };

@@ -12,7 +12,7 @@ fn the_hash_equals_sha_256_wherever_the_text_is_split() {
         for cut in 0..=length {
             let mut hasher = TextHasher::default();
             hasher.update(&text[..cut]);
-            let beginning = hasher.beginning();
+            let beginning = hasher.hashed_prefix();
             hasher.update(&text[cut..]);
             assert_eq!(hasher.finish(), expected, "{length} cut at {cut}");
             assert_eq!(beginning.hash_with(&text[cut..]), Some(expected));
@@ -25,7 +25,7 @@ fn a_changed_suffix_or_midstate_changes_the_hash_and_an_impossible_one_is_refuse
     let text = text(200);
     let mut hasher = TextHasher::default();
     hasher.update(&text[..150]);
-    let beginning = hasher.beginning();
+    let beginning = hasher.hashed_prefix();
     let expected = Some(Hash::sha256(&text));
     assert_ne!(beginning.hash_with(&text[151..]), expected);
     assert_ne!(beginning.hash_with(b""), expected);
@@ -33,14 +33,14 @@ fn a_changed_suffix_or_midstate_changes_the_hash_and_an_impossible_one_is_refuse
     other.state[3] ^= 1;
     assert_ne!(other.hash_with(&text[150..]), expected);
     other = beginning.clone();
-    other.bytes += 64;
+    other.hashed_bytes += 64;
     assert_ne!(other.hash_with(&text[150..]), expected);
 
     // No text has such a beginning.
     for (bytes, rest) in [(127, 0), (u64::MAX - 63, 0), (128, 64)] {
-        other = Beginning {
-            bytes,
-            rest: vec![0; rest],
+        other = HashedPrefix {
+            hashed_bytes: bytes,
+            partial_block: vec![0; rest],
             ..beginning.clone()
         };
         assert_eq!(other.hash_with(&text), None, "{bytes} {rest}");

@@ -58,7 +58,7 @@ fn the_limit_follows_what_nodes_accept() {
 fn higher_tips_and_other_clients_pass_within_bounds() {
     let (mut shedder, now) = overloaded();
     assert_eq!(shedder.decide(now, None, 1), Pass::Above(TIP));
-    (0..BURST).for_each(|_| shedder.enter(None, TIP + 1));
+    (0..BURST_TRANSACTIONS).for_each(|_| shedder.enter(None, TIP + 1));
     assert_eq!(shedder.decide(now, None, 1), Pass::Nothing);
     for _ in 0..MIN_LIMIT / 2 {
         assert_eq!(shedder.decide(now, OTHER, 1), Pass::All);

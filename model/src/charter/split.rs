@@ -32,7 +32,7 @@ impl Split {
     fn is_complete(self, signers: u16) -> bool {
         let needed = match self.mutant {
             Mutant::FaultModelIgnored => FaultModel::Crash.enforced_survivors(RULE, self.n),
-            Mutant::MarginSuffices => FaultModel::Byzantine.survivors(RULE, self.n),
+            Mutant::MarginSuffices => FaultModel::Byzantine.required_survivors(RULE, self.n),
             _ => FaultModel::Byzantine.enforced_survivors(RULE, self.n),
         };
         signers.count_ones() as usize >= needed

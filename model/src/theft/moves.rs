@@ -310,9 +310,9 @@ impl Theft {
         let seats = MovedSeats {
             gained: change.gained(),
             lost: change.lost(),
-            approving: loses.clone().filter(|_| change.is_approved).count(),
+            lost_with_approval: loses.clone().filter(|_| change.is_approved).count(),
             // The thief's nodes and dead keys are silent.
-            free: loses.filter(is_free).count() + usize::from(change.frees),
+            lost_and_replaceable: loses.filter(is_free).count() + usize::from(change.frees),
         };
         let votes = |place: &&HonestNode| {
             let facts = ChangeFacts {

@@ -3,7 +3,7 @@
 use alloy_primitives::B256;
 use axolotl_common::{
     BlockProof, CommitCertificate, Height, SignedRecord, certificate::CertificateError,
-    recovery::Misplaced,
+    recovery::RecordRejection,
 };
 use axolotl_ledger::{
     Block, BlockError, ExecutedBlock, ExecutionError, InvalidBlock, Tx, Unlimited,
@@ -23,7 +23,7 @@ pub enum Rejection {
         /// Height of the block.
         height: Height,
         /// Fault of the record.
-        why: Misplaced,
+        why: RecordRejection,
     },
     /// The record that should make it final adopts another block.
     #[error("the record of block {0} does not adopt it")]
@@ -127,7 +127,7 @@ impl BlockImporter<'_> {
                 adopted: Some(stored),
             }) => Ok(Ok(stored.block.transactions.clone())),
             Ok(_) => Ok(Ok(Vec::new())),
-            Err(RecordError::Misplaced(why)) => Ok(Err(Rejection::Record { height, why })),
+            Err(RecordError::Rejected(why)) => Ok(Err(Rejection::Record { height, why })),
             Err(RecordError::Storage(error)) => Err(error),
         }
     }

@@ -4,7 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
-    ChainParams, CommitCertificate, ForkSchedule, Height, Origin, ParamsSchedule, recovery::Sets,
+    ChainParams, CommitCertificate, ForkSchedule, Height, Origin, ParamsSchedule,
+    recovery::ValidatorSets,
 };
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, StateError,
@@ -75,8 +76,8 @@ impl Chain {
     }
 
     /// The validator sets of the epochs of this chain, the newest last: the one in force, and as many
-    /// before it as [`KNOWN_EPOCHS`](axolotl_common::recovery::KNOWN_EPOCHS) allows.
-    pub fn sets(&self) -> Arc<Sets> {
+    /// before it as [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) allows.
+    pub fn sets(&self) -> Arc<ValidatorSets> {
         self.inner.tip().sets
     }
 
@@ -272,7 +273,7 @@ impl Chain {
         let head = self.head();
         let by_time = self.inner.spec.rules_at(head.header.timestamp).fork();
         let schedule = fork_schedule(&self.inner.state_at(head.header.number))?;
-        Ok(schedule.seen_from(head.height().next(), by_time))
+        Ok(schedule.as_of(head.height().next(), by_time))
     }
 
     /// Returns the parameters of the head and of the blocks above it.

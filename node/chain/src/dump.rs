@@ -138,7 +138,7 @@ pub fn dump_state(
     report: &mut dyn FnMut(DumpProgress),
 ) -> Result<DumpContents, DumpError> {
     let oldest = chain.oldest_block();
-    if !chain.origin().holds_all(oldest) {
+    if !chain.origin().is_history_complete(oldest) {
         return Err(DumpError::Pruned { oldest });
     }
     if chain.lacks_state() {

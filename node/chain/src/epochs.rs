@@ -9,7 +9,7 @@ use std::sync::Arc;
 use alloy_primitives::B256;
 use axolotl_common::{
     BlockProof, EpochRecord, SignedRecord, ValidatorSet,
-    recovery::{Sets, adopting_set, with_set},
+    recovery::{ValidatorSets, voters_of_adopted_block, with_set_added},
 };
 use axolotl_ledger::{Block, ChainSpec, DueRecord, Governance, block::builder_of};
 use axolotl_storage::schema::Checkpoint;
@@ -20,14 +20,18 @@ use super::{FatalFault, Head, StorageError};
 #[derive(Clone, Debug)]
 pub(super) struct Tip {
     pub(super) head: Arc<Head>,
-    /// The newest [`KNOWN_EPOCHS`](axolotl_common::recovery::KNOWN_EPOCHS) sets; the last one governs the
+    /// The newest [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) sets; the last one governs the
     /// next block.
-    pub(super) sets: Arc<Sets>,
+    pub(super) sets: Arc<ValidatorSets>,
 }
 
 impl Head {
     /// Returns the validators, and the record that is due, for the next block.
-    pub(super) fn governance<'a>(&'a self, spec: &ChainSpec, sets: &'a Sets) -> Governance<'a> {
+    pub(super) fn governance<'a>(
+        &'a self,
+        spec: &ChainSpec,
+        sets: &'a ValidatorSets,
+    ) -> Governance<'a> {
         let succeeded = self.previous_validators.as_deref();
         Governance {
             validators: &self.validators,
@@ -38,7 +42,7 @@ impl Head {
                 .map(|(signed, succeeded)| DueRecord {
                     signed,
                     succeeded,
-                    adopting: adopting_set(&spec.chain, sets, &signed.record),
+                    adopting: voters_of_adopted_block(&spec.chain, sets, &signed.record),
                 }),
         }
     }
@@ -148,7 +152,7 @@ impl Tip {
         };
         Self {
             head: Arc::new(head),
-            sets: Arc::new(with_set(&self.sets, set)),
+            sets: Arc::new(with_set_added(&self.sets, set)),
         }
     }
 
@@ -171,7 +175,7 @@ impl Tip {
 
     /// Returns the tip at block 0.
     pub(super) fn genesis(spec: &ChainSpec) -> Self {
-        let set = set_of(spec, &spec.genesis.epoch());
+        let set = set_of(spec, &spec.genesis.first_epoch_record());
         let head = Head {
             header: spec.genesis_block.header.clone(),
             hash: spec.genesis_hash_block(),
@@ -184,7 +188,7 @@ impl Tip {
         };
         Self {
             head: Arc::new(head),
-            sets: Arc::new(Sets::from([(set.epoch(), set)])),
+            sets: Arc::new(ValidatorSets::from([(set.epoch(), set)])),
         }
     }
 

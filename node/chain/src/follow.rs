@@ -13,8 +13,8 @@ use axolotl_common::{
     certificate::CertificateError,
     membership::{PlannedFault, check_planned},
     recovery::{
-        Adopted, BlockFault, ChainView, CheckDraft, ExecuteAdopted, Misplaced, PlaceError,
-        place_record,
+        BlockFault, ChainView, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock, RecordRejection,
+        RecordValidationError, validate_record,
     },
 };
 use axolotl_ledger::{
@@ -68,7 +68,7 @@ pub enum FollowFault {
         /// Height of the block.
         height: Height,
         /// Cause.
-        why: Box<Misplaced>,
+        why: Box<RecordRejection>,
     },
 }
 
@@ -151,7 +151,7 @@ impl Follower {
         for signed in &raw.records {
             if self.is_placed(&tip, signed, None, height)? {
                 tip = tip.under(spec, Arc::clone(signed));
-                timelines.note(&spec.chain, &signed.record);
+                timelines.note_record(&spec.chain, &signed.record);
             }
         }
         let hash = block.hash();
@@ -166,7 +166,7 @@ impl Follower {
                 if !self.is_placed(&tip, signed, Some(&raw.block), height)? {
                     return Err(FollowFault::OtherProof(height));
                 }
-                timelines.note(&spec.chain, &signed.record);
+                timelines.note_record(&spec.chain, &signed.record);
             }
         }
         // Who has a quorum of the keys of an old epoch proves any block of it, but signs no record in the authority's place.
@@ -215,7 +215,7 @@ impl Follower {
         for signed in above {
             if matches!(self.is_placed(&self.tip, &signed, None, height), Ok(true)) {
                 self.tip = self.tip.under(&self.spec, Arc::clone(&signed));
-                self.timelines.note(&self.spec.chain, &signed.record);
+                self.timelines.note_record(&self.spec.chain, &signed.record);
                 verified.records.push(signed);
             }
         }
@@ -232,13 +232,13 @@ impl Follower {
         height: Height,
     ) -> Result<bool, FollowFault> {
         let view = tip.view(&self.spec, &|_| None);
-        match place_record(&view, signed, adopted, &Unexecuted(&self.spec)) {
+        match validate_record(&view, signed, adopted, &Unexecuted(&self.spec)) {
             Ok(placed) => Ok(placed.is_some()),
-            Err(PlaceError::Misplaced(why)) => {
+            Err(RecordValidationError::Rejected(why)) => {
                 let why = Box::new(why);
                 Err(FollowFault::Record { height, why })
             }
-            Err(PlaceError::Storage(never)) => match never {},
+            Err(RecordValidationError::Storage(never)) => match never {},
         }
     }
 }
@@ -314,10 +314,13 @@ impl ExecuteAdopted for Unexecuted<'_> {
         Ok(Hash(header.hash_slow().0))
     }
 
-    fn execute(&self, block: &[u8]) -> Result<Adopted<()>, PlaceError<Infallible>> {
-        Ok(Adopted {
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
+        Ok(ExecutedAdoptedBlock {
             executed: (),
-            carries: read_planned(block).map(|signed| set_of(self.0, &signed.record)),
+            planned_set: read_planned(block).map(|signed| set_of(self.0, &signed.record)),
         })
     }
 }
@@ -368,9 +371,9 @@ impl Tip {
             head: head.height(),
             head_hash: Hash(head.hash.0),
             validators: &head.validators,
-            previous: head.previous_validators.as_deref(),
+            previous_validators: head.previous_validators.as_deref(),
             sets: &self.sets,
-            block_at,
+            block_hash_at: block_at,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alloy_primitives::Address;
 use axolotl_common::{
-    Epoch, Frontier, Hash, Height, Member, owners::Ownership, recovery::fewest_survivors,
+    Epoch, Frontier, Hash, Height, Member, owners::Ownership, recovery::min_survivors,
 };
 use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction};
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ impl Position {
     pub fn frontier(&self) -> Frontier {
         Frontier::new(self.epoch, self.height)
             .with_hash(self.hash)
-            .on(self.timelines.current().epoch)
+            .with_timeline(self.timelines.current().epoch)
     }
 }
 
@@ -163,7 +163,7 @@ impl History {
             epoch: set.epoch(),
             validators: set.members().to_vec(),
             quorum: set.quorum(),
-            fewest_survivors: fewest_survivors(set),
+            fewest_survivors: min_survivors(set),
             generation: head.generation,
             ownership: set.ownership().cloned(),
         }

@@ -147,7 +147,11 @@ impl ChainIndexes<'_> {
         let mut found = common.unwrap_or_default();
         // The index knows nothing of these, and a search must not pass over them silently.
         let searched = BlockRanges::of(Height(*heights.start()), Height(*heights.end()));
-        let unknown = self.chain.repairs().without_receipts().within(&searched);
+        let unknown = self
+            .chain
+            .repairs()
+            .without_receipts()
+            .intersection(&searched);
         if !unknown.is_empty() {
             found.extend(unknown.iter().flatten());
             found.sort_unstable();

@@ -296,8 +296,9 @@ fn awaits_state(
         GenesisState::Diff(_) => true,
         GenesisState::File(path) => path.exists(),
     };
-    let takes_long =
-        |from: u64| origin.blocks_up_to(blocks.top()) >= from || !origin.holds_all(blocks.oldest());
+    let takes_long = |from: u64| {
+        origin.blocks_up_to(blocks.top()) >= from || !origin.is_history_complete(blocks.oldest())
+    };
     !has_accounts || options.awaits_state_from.is_some_and(takes_long)
 }
 
@@ -487,7 +488,9 @@ fn take_up_records(inner: &Inner) -> Result<(), StorageError> {
 fn restore_record(inner: &Inner, block: &Block) -> Result<(), StorageError> {
     let tip = inner.tip();
     match block.record() {
-        Some(signed) if signed.record.kind.stands_alone() && tip.awaits(&signed.record) => {
+        Some(signed)
+            if signed.record.kind.takes_effect_between_blocks() && tip.awaits(&signed.record) =>
+        {
             inner.records.lock().put_if_absent(&signed)?;
             inner.set_tip(tip.under(&inner.spec, Arc::new(signed)));
             Ok(())

@@ -2,7 +2,7 @@
 //! force.
 //!
 //! A record takes force between two blocks: above its base, which is the head already or a block that
-//! it adopts. [`place`](axolotl_common::recovery::place) determines its position and checks that it
+//! it adopts. [`place`](axolotl_common::recovery::validation) determines its position and checks that it
 //! is valid there.
 //!
 //! # What is durable when
@@ -22,8 +22,8 @@ use alloy_primitives::Bytes;
 use axolotl_common::{
     BlockProof, EpochRecord, Hash, Height, SignedRecord,
     recovery::{
-        Adopted, Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, PlaceError,
-        place_draft, place_record,
+        Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock,
+        RecordValidationError, validate_draft, validate_record,
     },
 };
 use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
@@ -35,7 +35,7 @@ use super::{
 };
 
 /// Why a record was not activated, or a draft not staged. The chain is unchanged.
-pub type RecordError = PlaceError<StorageError>;
+pub type RecordError = RecordValidationError<StorageError>;
 
 /// What a node has staged for a record that is not signed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,14 +160,14 @@ impl RecoveryRecords<'_> {
         });
         let placed = self.with_view_at(&tip, |view| {
             let ledger = Ledger { chain: self.inner };
-            place_record(view, signed, given.or(staged), &ledger)
+            validate_record(view, signed, given.or(staged), &ledger)
         })?;
         let Some(placed) = placed else {
             return Ok(Activated::Before);
         };
         let signed = Arc::new(signed.clone());
-        let adopts = placed.adopted.is_some();
-        match placed.adopted {
+        let adopts = placed.adopted_block.is_some();
+        match placed.adopted_block {
             Some(executed) => {
                 let proof = BlockProof::Record(Box::new((*signed).clone()));
                 self.inner.log(&executed, &proof)?;
@@ -206,9 +206,9 @@ impl RecoveryRecords<'_> {
         let _tip_stays = self.inner.tip_lock.read();
         let placed = self.with_view_at(&self.inner.tip(), |view| {
             let ledger = Ledger { chain: self.inner };
-            place_draft(view, (ballot, staged), draft, given, &ledger)
+            validate_draft(view, (ballot, staged), draft, given, &ledger)
         })?;
-        let block = placed.adopted.map(|executed| executed.bytes);
+        let block = placed.adopted_block.map(|executed| executed.bytes);
         Ok(self.inner.staging.lock().put(Staged {
             ballot,
             draft: draft.clone(),
@@ -247,7 +247,7 @@ impl ExecuteAdopted for Ledger<'_> {
         Ok(Hash(header.hash_slow().0))
     }
 
-    fn execute(&self, block: &[u8]) -> Result<Adopted<ExecutedBlock>, RecordError> {
+    fn execute(&self, block: &[u8]) -> Result<ExecutedAdoptedBlock<ExecutedBlock>, RecordError> {
         let spec = &self.chain.spec;
         let block = Block::decode(block, spec.chain.id, &|_| None).map_err(undecodable)?;
         let executed = self.chain.execute(block, &Unlimited);
@@ -263,7 +263,10 @@ impl ExecuteAdopted for Ledger<'_> {
             }
         })?;
         let carries = epochs::planned(spec, &executed.block);
-        Ok(Adopted { executed, carries })
+        Ok(ExecutedAdoptedBlock {
+            executed,
+            planned_set: carries,
+        })
     }
 }
 

@@ -153,7 +153,7 @@ impl Repairs<'_> {
         // The first block of a recovered epoch carries the record, whose own file may be lost too.
         let validators = match block
             .record()
-            .filter(|signed| indexed.is_some() && signed.record.kind.stands_alone())
+            .filter(|signed| indexed.is_some() && signed.record.kind.takes_effect_between_blocks())
         {
             Some(signed) => set_of(spec, &signed.record),
             None => self.chain.epochs().validators_at(height)?,
@@ -254,7 +254,7 @@ impl Repairs<'_> {
             .blocks
             .marks()
             .without_receipts()
-            .within(&held)
+            .intersection(&held)
     }
 
     /// Returns the highest of these blocks that lacks its receipts, and unmarks those above it. Reads a bounded number of
@@ -270,7 +270,7 @@ impl Repairs<'_> {
             &self.chain.inner.blocks,
             self.chain.inner.oldest_moves.lock(),
         );
-        let marked = self.without_receipts().within(among);
+        let marked = self.without_receipts().intersection(among);
         let heights = marked
             .iter()
             .flatten()

@@ -121,7 +121,7 @@ impl Scrub {
         let block = block.map_err(|why| failed(why.into()))?;
         if let Some(signed) = block
             .record()
-            .filter(|signed| signed.record.kind.stands_alone())
+            .filter(|signed| signed.record.kind.takes_effect_between_blocks())
         {
             inner.records.lock().put_if_absent(&signed)?;
         }

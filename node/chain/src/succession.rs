@@ -41,7 +41,7 @@ impl EpochHistory<'_> {
         if epoch >= head.validators.epoch() {
             return Ok(None);
         }
-        let mut predecessor = self.chain.spec().genesis.epoch();
+        let mut predecessor = self.chain.spec().genesis.first_epoch_record();
         // The search visits both neighbours of the one that it finds.
         let mut first_later = |records: Vec<SignedRecord>| {
             for signed in records {
@@ -118,7 +118,7 @@ impl EpochHistory<'_> {
         });
         Ok(set_of(
             spec,
-            &record.map_or_else(|| spec.genesis.epoch(), |signed| signed.record),
+            &record.map_or_else(|| spec.genesis.first_epoch_record(), |signed| signed.record),
         ))
     }
 

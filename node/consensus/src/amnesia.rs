@@ -56,12 +56,12 @@ pub struct LostVotes {
     /// The highest epoch and height that the loss is known to affect.
     pub up_to: (Epoch, Height),
     /// The strongest evidence of the loss.
-    pub sign: LossSign,
+    pub sign: LossEvidence,
 }
 
 /// Evidence that a log has lost votes, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
-pub enum LossSign {
+pub enum LossEvidence {
     /// The log ends before the node's own precommit for its head block. The rest of the log replays
     /// correctly, so the node need not wait for a later block: it is also fit again if every other
     /// validator answers and none holds a later vote.
@@ -74,15 +74,15 @@ pub enum LossSign {
 
 impl LostVotes {
     /// Returns the loss that is proved by a vote which the log lacks.
-    pub(crate) fn of(signed: &SignedVote) -> Self {
+    pub(crate) fn proved_by(signed: &SignedVote) -> Self {
         Self {
             up_to: (signed.vote.epoch, signed.vote.height),
-            sign: LossSign::Vote,
+            sign: LossEvidence::Vote,
         }
     }
 
     /// Combines two losses into one with the higher position and the stronger evidence.
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             up_to: self.up_to.max(other.up_to),
             sign: self.sign.max(other.sign),
@@ -92,14 +92,14 @@ impl LostVotes {
 
 /// A peer's answer to this node's amnesia check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Testimony {
+pub struct AmnesiaAnswer {
     /// The peer, authenticated by its connection.
     pub from: PublicKey,
     /// The highest vote of this node that the peer holds.
-    pub vote: Option<SignedVote>,
+    pub highest_vote: Option<SignedVote>,
     /// The height of the peer's head. A peer that has restarted no longer knows the votes up to its
     /// head, so the answer counts only for later heights.
-    pub head: Height,
+    pub head_height: Height,
     /// Whether the peer may have lost votes itself.
     pub is_unfit: bool,
 }
@@ -109,9 +109,9 @@ pub struct Testimony {
 pub struct LogEnd {
     /// The height and epoch from which the log must hold all of the node's votes. Lower heights are
     /// decided, so a lost vote for one of them does no harm.
-    pub base: (Height, Epoch),
+    pub complete_from: (Height, Epoch),
     /// The node's highest vote in the log.
-    pub own: Option<SignedVote>,
+    pub highest_own_vote: Option<SignedVote>,
 }
 
 impl LogEnd {
@@ -121,12 +121,12 @@ impl LogEnd {
 
         // A vote of an earlier epoch is irrelevant even at a greater height, because a forced
         // recovery may continue the chain from a lower block.
-        let (_, first_epoch) = self.base;
-        if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.base {
+        let (_, first_epoch) = self.complete_from;
+        if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.complete_from {
             return false;
         }
 
-        let Some(highest_logged) = self.own else {
+        let Some(highest_logged) = self.highest_own_vote else {
             return true;
         };
         if vote.position() == highest_logged.vote.position() {
@@ -144,30 +144,30 @@ enum AmnesiaPhase {
     /// The check waits for enough answers from fit validators.
     #[default]
     Asking,
-    /// The check waits for the answers of all other validators: see [`LossSign::ShortLog`].
+    /// The check waits for the answers of all other validators: see [`LossEvidence::ShortLog`].
     AskingAll,
     /// Votes are lost. The node follows the chain until it holds a final block above the loss.
-    Following,
+    AwaitingLaterBlock,
     /// The validator may sign.
     Passed,
     /// A vote that the log lacks appeared after the check had passed, so another process may be
     /// signing with this key. Only a restart ends this phase. Otherwise both processes would stop
     /// signing, pass the check again, and resume together.
-    Barred,
+    BlockedUntilRestart,
 }
 
 /// The state of this node's amnesia check. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct AmnesiaCheck {
-    since: Now,
+    started_at: Now,
     /// How far the node's own votes reached when the check started.
-    end: LogEnd,
+    log_end: LogEnd,
     /// The lowest head height in each peer's answers. The key is the peer, and whether it was unfit
     /// when it answered.
-    answered: BTreeMap<(PublicKey, bool), Height>,
-    stage: AmnesiaPhase,
+    lowest_head_by_peer: BTreeMap<(PublicKey, bool), Height>,
+    phase: AmnesiaPhase,
     /// The loss that keeps the node unfit until the check passes.
-    lost: Option<LostVotes>,
+    known_loss: Option<LostVotes>,
 }
 
 impl AmnesiaCheck {
@@ -175,44 +175,49 @@ impl AmnesiaCheck {
     pub(crate) fn new(now: Now, log_end: LogEnd, known_loss: Option<LostVotes>) -> Self {
         let phase = match known_loss.map(|loss| loss.sign) {
             None => AmnesiaPhase::Asking,
-            Some(LossSign::ShortLog) => AmnesiaPhase::AskingAll,
-            Some(LossSign::Hole | LossSign::Vote) => AmnesiaPhase::Following,
+            Some(LossEvidence::ShortLog) => AmnesiaPhase::AskingAll,
+            Some(LossEvidence::Hole | LossEvidence::Vote) => AmnesiaPhase::AwaitingLaterBlock,
         };
 
         Self {
-            since: now,
-            end: log_end,
-            answered: BTreeMap::new(),
-            stage: phase,
-            lost: known_loss,
+            started_at: now,
+            log_end,
+            lowest_head_by_peer: BTreeMap::new(),
+            phase,
+            known_loss,
         }
     }
 
     /// Returns the loss that makes the node unfit, if there is one.
-    pub(crate) fn lost(&self) -> Option<LostVotes> {
-        self.lost
+    pub(crate) fn lost_votes(&self) -> Option<LostVotes> {
+        self.known_loss
     }
 
     /// Returns whether the check is waiting for answers, so that enough of them would let it pass.
     pub(crate) fn is_asking(&self) -> bool {
-        matches!(self.stage, AmnesiaPhase::Asking | AmnesiaPhase::AskingAll)
+        matches!(self.phase, AmnesiaPhase::Asking | AmnesiaPhase::AskingAll)
     }
 
     /// Makes the node unfit, because its log lacks this vote. The caller has verified that the
     /// node's key signed the vote.
-    pub(crate) fn note_lost(&mut self, vote: &SignedVote) {
-        let new_loss = LostVotes::of(vote);
-        self.lost = Some(self.lost.map_or(new_loss, |known| known.and(new_loss)));
+    pub(crate) fn note_lost_vote(&mut self, vote: &SignedVote) {
+        let new_loss = LostVotes::proved_by(vote);
+        self.known_loss = Some(
+            self.known_loss
+                .map_or(new_loss, |known| known.merge(new_loss)),
+        );
 
-        self.stage = match self.stage {
-            AmnesiaPhase::Passed | AmnesiaPhase::Barred => AmnesiaPhase::Barred,
-            _ => AmnesiaPhase::Following,
+        self.phase = match self.phase {
+            AmnesiaPhase::Passed | AmnesiaPhase::BlockedUntilRestart => {
+                AmnesiaPhase::BlockedUntilRestart
+            }
+            _ => AmnesiaPhase::AwaitingLaterBlock,
         };
     }
 
     /// Starts the check again once the chain's head is above the known loss.
     pub(crate) fn note_head(&mut self, now: Now, head: &CommitCertificate) {
-        let Some(loss) = self.lost else {
+        let Some(loss) = self.known_loss else {
             return;
         };
 
@@ -220,28 +225,28 @@ impl AmnesiaCheck {
         let loss_position = Frontier::new(lost_epoch, lost_height);
         let is_head_above_loss = Frontier::from(head).is_beyond(&loss_position);
         let may_start_again = matches!(
-            self.stage,
-            AmnesiaPhase::Following | AmnesiaPhase::AskingAll
+            self.phase,
+            AmnesiaPhase::AwaitingLaterBlock | AmnesiaPhase::AskingAll
         );
 
         if may_start_again && is_head_above_loss && !mutant!(UnfitForGood) {
             // This node has not voted since the loss. Any vote of its key for the head or a later
             // block therefore shows a greater loss, or another process with the same key.
             let log_end = LogEnd {
-                base: (head.height, head.epoch),
-                own: None,
+                complete_from: (head.height, head.epoch),
+                highest_own_vote: None,
             };
 
             // Ask like a node without a loss, but stay unfit until the new check has passed.
             *self = Self {
-                lost: self.lost,
+                known_loss: self.known_loss,
                 ..Self::new(now, log_end, None)
             };
         }
     }
 
     /// Records a peer's answer. The caller must first check whether the log lacks the vote in it.
-    pub(crate) fn answer(&mut self, answer: &Testimony) {
+    pub(crate) fn note_answer(&mut self, answer: &AmnesiaAnswer) {
         if !self.is_asking() {
             return;
         }
@@ -249,25 +254,29 @@ impl AmnesiaCheck {
         // An answer counts for all heights above the peer's head, so the lowest head covers most.
         let is_unfit = answer.is_unfit && !mutant!(UnfitAnswerCounted);
         let lowest_head = self
-            .answered
+            .lowest_head_by_peer
             .entry((answer.from, is_unfit))
-            .or_insert(answer.head);
-        *lowest_head = answer.head.min(*lowest_head);
+            .or_insert(answer.head_height);
+        *lowest_head = answer.head_height.min(*lowest_head);
     }
 
     /// Returns whether the log should contain this vote of the node's key, but does not.
     /// `last_logged` is the highest vote that the node has logged so far.
-    pub(crate) fn is_above_log(&self, last_logged: Option<SignedVote>, vote: &SignedVote) -> bool {
+    pub(crate) fn is_missing_from_log(
+        &self,
+        last_logged: Option<SignedVote>,
+        vote: &SignedVote,
+    ) -> bool {
         // The node signs new votes only after the check has passed. Until then, its votes end where
         // they did when the check started.
-        let highest_own_vote = match self.stage {
-            AmnesiaPhase::Passed | AmnesiaPhase::Barred => last_logged,
-            _ => self.end.own,
+        let highest_own_vote = match self.phase {
+            AmnesiaPhase::Passed | AmnesiaPhase::BlockedUntilRestart => last_logged,
+            _ => self.log_end.highest_own_vote,
         };
 
         let log_end = LogEnd {
-            own: highest_own_vote,
-            ..self.end
+            highest_own_vote,
+            ..self.log_end
         };
         log_end.lacks(vote)
     }
@@ -276,12 +285,12 @@ impl AmnesiaCheck {
     /// if it has enough answers for that height or has timed out.
     pub(crate) fn may_sign(&mut self, now: Now, own_key: &PublicKey, start: &HeightStart) -> bool {
         sim_assert!(
-            self.stage != AmnesiaPhase::Passed || self.lost.is_none(),
+            self.phase != AmnesiaPhase::Passed || self.known_loss.is_none(),
             "a check that has passed knows of no lost votes"
         );
 
         if !self.is_asking() {
-            return self.stage == AmnesiaPhase::Passed;
+            return self.phase == AmnesiaPhase::Passed;
         }
 
         let required_answers = self.required_answers(&start.validators);
@@ -290,8 +299,9 @@ impl AmnesiaCheck {
         if answers < required_answers {
             // A node that knows of a loss never gives up waiting: it might contradict a lost vote.
             let may_time_out =
-                start.validators.rule() == QuorumRule::Majority && self.lost.is_none();
-            let has_timed_out = may_time_out && now.saturating_sub(self.since) >= MAJORITY_TIMEOUT;
+                start.validators.rule() == QuorumRule::Majority && self.known_loss.is_none();
+            let has_timed_out =
+                may_time_out && now.saturating_sub(self.started_at) >= MAJORITY_TIMEOUT;
             if !has_timed_out {
                 return false;
             }
@@ -303,15 +313,15 @@ impl AmnesiaCheck {
             );
         }
 
-        self.stage = AmnesiaPhase::Passed;
-        self.lost = None;
+        self.phase = AmnesiaPhase::Passed;
+        self.known_loss = None;
         true
     }
 
     /// Returns how many of the other validators must answer before the check passes.
     fn required_answers(&self, validators: &ValidatorSet) -> usize {
         let other_validators = validators.len() - 1;
-        if self.stage == AmnesiaPhase::AskingAll {
+        if self.phase == AmnesiaPhase::AskingAll {
             return other_validators;
         }
 
@@ -323,13 +333,13 @@ impl AmnesiaCheck {
     fn count_answers(&self, own_key: &PublicKey, start: &HeightStart) -> usize {
         // A peer whose head is at or above this height may have forgotten the height's votes.
         let has_answered = |peer: PublicKey, was_unfit: bool| {
-            self.answered
+            self.lowest_head_by_peer
                 .get(&(peer, was_unfit))
                 .is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
         };
 
         // An unfit peer may have lost votes itself, so its answer counts only if all must answer.
-        let counts_unfit_peers = self.stage == AmnesiaPhase::AskingAll;
+        let counts_unfit_peers = self.phase == AmnesiaPhase::AskingAll;
         let has_counted_answer = |peer: PublicKey| {
             let answered_while_fit = has_answered(peer, false);
             answered_while_fit || (counts_unfit_peers && has_answered(peer, true))
@@ -352,7 +362,7 @@ pub(crate) struct HighestVotes {
     votes: BTreeMap<PublicKey, SignedVote>,
     /// The validators of the previous epoch. Their votes are kept too, because a replaced validator
     /// may return with an old copy of its volume, and believe that its epoch is still in force.
-    former: BTreeSet<PublicKey>,
+    previous_validators: BTreeSet<PublicKey>,
 }
 
 impl HighestVotes {
@@ -365,7 +375,7 @@ impl HighestVotes {
     }
 
     /// Returns the highest vote of this validator.
-    pub(crate) fn of(&self, validator: &PublicKey) -> Option<&SignedVote> {
+    pub(crate) fn get(&self, validator: &PublicKey) -> Option<&SignedVote> {
         self.votes.get(validator)
     }
 
@@ -376,16 +386,20 @@ impl HighestVotes {
 
     /// Drops the votes of all but the current and the previous validators, which bounds the map by
     /// the size of two sets. The caller passes `previous` only at the first height of an epoch.
-    pub(crate) fn retain(&mut self, current: &ValidatorSet, previous: Option<&ValidatorSet>) {
+    pub(crate) fn retain_recent_validators(
+        &mut self,
+        current: &ValidatorSet,
+        previous: Option<&ValidatorSet>,
+    ) {
         if let Some(previous) = previous {
-            self.former = previous
+            self.previous_validators = previous
                 .members()
                 .iter()
                 .map(|member| member.public_key)
                 .collect();
         }
 
-        let previous_validators = &self.former;
+        let previous_validators = &self.previous_validators;
         self.votes
             .retain(|key, _| current.contains(key) || previous_validators.contains(key));
     }

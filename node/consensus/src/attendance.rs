@@ -31,7 +31,7 @@ const MAX_LATE_HEIGHTS: u64 = 2;
 const LATE_VOTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of heights whose end time is remembered: more than a chain decides within
 /// [`LATE_VOTE_TIMEOUT`]. Votes for older heights are judged by [`MAX_LATE_HEIGHTS`] alone.
-const MAX_HEIGHTS_LEFT: usize = 128;
+const MAX_ENDED_HEIGHTS: usize = 128;
 
 /// Time without a vote after which a disconnected validator is silent. It can be short, because a
 /// process that exits closes its connections at once.
@@ -50,7 +50,7 @@ pub struct LastVote {
     /// first vote arrives, this is one below the height at which this node started to track it.
     pub height: Height,
     /// When the validator's last vote arrived, or else when this node started to track it.
-    pub at: Now,
+    pub last_seen_at: Now,
     /// Since when other validators' votes have been arriving for higher heights than this
     /// validator's. This node's own votes do not count here.
     pub missing_since: Option<Now>,
@@ -60,59 +60,62 @@ pub struct LastVote {
 
 /// The last vote that this node signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastSigned {
+pub struct LastSignedVote {
     /// Epoch of the vote.
     pub epoch: Epoch,
     /// Height of the vote.
     pub height: Height,
     /// When this node first signed at that height.
-    pub at: Now,
+    pub signed_at: Now,
 }
 
 /// Records votes as they arrive. Has one entry for each validator of the current epoch.
 #[derive(Debug)]
 pub(crate) struct Attendance {
-    me: PublicKey,
-    present: Height,
-    votes: BTreeMap<PublicKey, LastVote>,
+    own_key: PublicKey,
+    current_height: Height,
+    last_votes: BTreeMap<PublicKey, LastVote>,
     /// When recent heights ended, in ascending order. Sync skips heights, so an entry also covers
     /// those between the previous entry and its own.
-    left: VecDeque<(Height, Now)>,
-    signed: Option<LastSigned>,
+    height_end_times: VecDeque<(Height, Now)>,
+    last_signed: Option<LastSignedVote>,
     /// The peers that were last reported as connected. The network limits their number.
-    connected: BTreeSet<PublicKey>,
+    connected_peers: BTreeSet<PublicKey>,
     /// Validators that signed two conflicting votes or proposals.
-    contradicted: BTreeSet<PublicKey>,
+    equivocators: BTreeSet<PublicKey>,
 }
 
 impl Attendance {
     pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
-            me: own_key,
-            present: Height(0),
-            votes: BTreeMap::new(),
-            left: VecDeque::new(),
-            signed: None,
-            connected: BTreeSet::new(),
-            contradicted: BTreeSet::new(),
+            own_key,
+            current_height: Height(0),
+            last_votes: BTreeMap::new(),
+            height_end_times: VecDeque::new(),
+            last_signed: None,
+            connected_peers: BTreeSet::new(),
+            equivocators: BTreeSet::new(),
         }
     }
 
     /// Starts a height with these validators. Those that were validators before keep their entries.
-    pub(crate) fn enter(&mut self, now: Now, height: Height, validators: &ValidatorSet) {
-        sim_assert!(height >= self.present, "the height does not decrease");
+    pub(crate) fn enter_height(&mut self, now: Now, height: Height, validators: &ValidatorSet) {
+        sim_assert!(
+            height >= self.current_height,
+            "the height does not decrease"
+        );
 
-        if height > self.present {
+        if height > self.current_height {
             let ended_height = Height(height.0 - 1);
-            self.left.push_back((ended_height, now));
-            while self.left.len() > MAX_HEIGHTS_LEFT {
-                self.left.pop_front();
+            self.height_end_times.push_back((ended_height, now));
+            while self.height_end_times.len() > MAX_ENDED_HEIGHTS {
+                self.height_end_times.pop_front();
             }
         }
-        self.present = height;
+        self.current_height = height;
 
-        self.votes.retain(|key, _| validators.contains(key));
-        self.contradicted.retain(|key| validators.contains(key));
+        self.last_votes.retain(|key, _| validators.contains(key));
+        self.equivocators.retain(|key| validators.contains(key));
 
         // A new validator starts as if it had just voted at the previous height. Otherwise it would
         // be silent before it had a chance to vote.
@@ -120,40 +123,40 @@ impl Attendance {
             let initial = LastVote {
                 validator: member.public_key,
                 height: Height(height.0.saturating_sub(1)),
-                at: now,
+                last_seen_at: now,
                 missing_since: None,
                 unanswered_since: None,
             };
-            self.votes.entry(member.public_key).or_insert(initial);
+            self.last_votes.entry(member.public_key).or_insert(initial);
         }
     }
 
     /// Records the arrival of an authenticated vote. Ignores this node's own votes, which a peer
     /// may send back.
-    pub(crate) fn note(&mut self, now: Now, signed: &SignedVote) {
+    pub(crate) fn note_vote(&mut self, now: Now, signed: &SignedVote) {
         let voter = signed.vote.validator;
-        if voter == self.me || self.is_too_late(now, signed.vote.height) {
+        if voter == self.own_key || self.is_too_late(now, signed.vote.height) {
             return;
         }
 
         // Cap the height. Otherwise a Byzantine validator could vote for a height far ahead, and
         // all others would count as missing for ever.
-        let vote_height = signed.vote.height.min(self.present);
+        let vote_height = signed.vote.height.min(self.current_height);
 
-        let own_key = self.me;
+        let own_key = self.own_key;
         let is_other_peer = |last: &LastVote| last.validator != voter && last.validator != own_key;
         let highest_of_other_peers = self
-            .votes
+            .last_votes
             .values()
             .filter(|last| is_other_peer(last))
             .map(|last| last.height)
             .max();
-        let own_height = self.signed.map(|own_vote| own_vote.height);
+        let own_height = self.last_signed.map(|own_vote| own_vote.height);
 
-        let Some(last_of_voter) = self.votes.get_mut(&voter) else {
+        let Some(last_of_voter) = self.last_votes.get_mut(&voter) else {
             return;
         };
-        last_of_voter.at = now;
+        last_of_voter.last_seen_at = now;
         last_of_voter.height = last_of_voter.height.max(vote_height);
 
         // A voter that is still behind has shown that it is alive, so it counts as missing only
@@ -164,7 +167,7 @@ impl Attendance {
         last_of_voter.unanswered_since = is_behind_this_node.then_some(now);
 
         // Every peer that has not yet voted at this vote's height is now missing.
-        for last in self.votes.values_mut() {
+        for last in self.last_votes.values_mut() {
             if is_other_peer(last) && last.height < vote_height {
                 last.missing_since.get_or_insert(now);
             }
@@ -172,25 +175,25 @@ impl Attendance {
     }
 
     /// Records the last vote that this node signed. Repeated calls with the same vote are cheap.
-    pub(crate) fn note_own(&mut self, now: Now, own_vote: Option<&SignedVote>) {
+    pub(crate) fn note_own_vote(&mut self, now: Now, own_vote: Option<&SignedVote>) {
         let Some(vote) = own_vote.map(|signed| signed.vote) else {
             return;
         };
-        let recorded_position = self.signed.map(|signed| (signed.height, signed.epoch));
+        let recorded_position = self.last_signed.map(|signed| (signed.height, signed.epoch));
         if recorded_position >= Some((vote.height, vote.epoch)) {
             return;
         }
 
-        self.signed = Some(LastSigned {
+        self.last_signed = Some(LastSignedVote {
             epoch: vote.epoch,
             height: vote.height,
-            at: now,
+            signed_at: now,
         });
 
-        for last in self.votes.values_mut() {
-            if last.validator == self.me {
+        for last in self.last_votes.values_mut() {
+            if last.validator == self.own_key {
                 last.height = last.height.max(vote.height);
-                last.at = now;
+                last.last_seen_at = now;
             } else if last.height < vote.height {
                 last.unanswered_since.get_or_insert(now);
             }
@@ -199,51 +202,54 @@ impl Attendance {
 
     /// Returns whether a vote for this height arrives too late to count.
     fn is_too_late(&self, now: Now, height: Height) -> bool {
-        if height.0.saturating_add(MAX_LATE_HEIGHTS) >= self.present.0 {
+        if height.0.saturating_add(MAX_LATE_HEIGHTS) >= self.current_height.0 {
             return false;
         }
 
         // A height below the oldest entry may have ended at any earlier time, so assume long ago.
         let is_end_known = self
-            .left
+            .height_end_times
             .front()
             .is_some_and(|(oldest, _)| *oldest <= height);
         if !is_end_known {
             return true;
         }
 
-        let end = self.left.iter().find(|(up_to, _)| *up_to >= height);
+        let end = self
+            .height_end_times
+            .iter()
+            .find(|(up_to, _)| *up_to >= height);
         end.is_none_or(|(_, ended_at)| now.saturating_sub(*ended_at) > LATE_VOTE_TIMEOUT)
     }
 
     /// Records which peers are connected now.
     pub(crate) fn note_connected(&mut self, peers: impl Iterator<Item = PublicKey>) {
-        self.connected = peers.collect();
+        self.connected_peers = peers.collect();
     }
 
     /// Records that a validator signed two conflicting votes or proposals.
-    pub(crate) fn note_contradiction(&mut self, validator: PublicKey) {
-        if self.votes.contains_key(&validator) {
-            self.contradicted.insert(validator);
+    pub(crate) fn note_equivocation(&mut self, validator: PublicKey) {
+        if self.last_votes.contains_key(&validator) {
+            self.equivocators.insert(validator);
         }
     }
 
     /// Returns whether this node agrees to the validator's replacement, because its votes have
     /// stopped arriving or because it has equivocated.
     pub(crate) fn is_silent(&self, now: Now, validator: &PublicKey) -> bool {
-        if *validator == self.me {
+        if *validator == self.own_key {
             return false;
         }
-        let Some(last) = self.votes.get(validator) else {
+        let Some(last) = self.last_votes.get(validator) else {
             return true;
         };
 
-        let since_last_vote = now.saturating_sub(last.at);
-        let has_chain_moved_on = last.height.0 + MAX_LATE_HEIGHTS <= self.present.0;
+        let since_last_vote = now.saturating_sub(last.last_seen_at);
+        let has_chain_moved_on = last.height.0 + MAX_LATE_HEIGHTS <= self.current_height.0;
 
-        let has_equivocated = self.contradicted.contains(validator);
-        let is_gone =
-            since_last_vote >= DISCONNECTED_SILENCE_TIMEOUT && !self.connected.contains(validator);
+        let has_equivocated = self.equivocators.contains(validator);
+        let is_gone = since_last_vote >= DISCONNECTED_SILENCE_TIMEOUT
+            && !self.connected_peers.contains(validator);
         let is_stalled = since_last_vote >= CONNECTED_SILENCE_TIMEOUT && has_chain_moved_on;
         has_equivocated || is_gone || is_stalled
     }
@@ -254,7 +260,7 @@ impl Attendance {
     /// postpones the change.
     pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
         let behind_since = self
-            .votes
+            .last_votes
             .get(validator)
             .and_then(|last| last.missing_since.or(last.unanswered_since));
         let is_vote_overdue =
@@ -268,25 +274,25 @@ impl Attendance {
     /// A validator's first vote of a height precedes the decision, so a validator that has stopped
     /// is noticed at the very next height.
     pub(crate) fn keeps_up(&self, validator: &PublicKey) -> bool {
-        self.votes
+        self.last_votes
             .get(validator)
             .is_some_and(|last| last.missing_since.is_none())
     }
 
     /// Returns whether every other validator has voted at most [`MAX_LATE_HEIGHTS`] below `height`.
-    pub(crate) fn is_complete_below(&self, height: Height) -> bool {
-        self.votes
+    pub(crate) fn have_all_voted_recently(&self, height: Height) -> bool {
+        self.last_votes
             .values()
-            .filter(|last| last.validator != self.me)
+            .filter(|last| last.validator != self.own_key)
             .all(|last| last.height.0.saturating_add(MAX_LATE_HEIGHTS) >= height.0)
     }
 
     pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastVote> {
-        self.votes.values()
+        self.last_votes.values()
     }
 
-    pub(crate) fn last_signed(&self) -> Option<LastSigned> {
-        self.signed
+    pub(crate) fn last_signed(&self) -> Option<LastSignedVote> {
+        self.last_signed
     }
 }
 

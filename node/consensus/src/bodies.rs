@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::log_record::BlockVerdict;
 
 /// Limit on the total size of the bodies of one height, in multiples of the maximum block size.
-const MAX_BYTES_IN_BLOCKS: usize = 8;
+const MAX_TOTAL_SIZE_IN_BLOCKS: usize = 8;
 /// Limit on the number of bodies of one height, however small they are.
 const MAX_BODIES: usize = 64;
 /// Limit on the proposals that are remembered for one block. There is at most one in each round.
@@ -32,24 +32,24 @@ pub(crate) enum BodyState {
 
 /// One proposal of a block. The core needs a separate verdict for each round that proposes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProposedIn {
+pub(crate) struct BodyProposal {
     pub(crate) round: Round,
     pub(crate) valid_round: Option<Round>,
     pub(crate) proposer: PublicKey,
     /// Whether the core has received the verdict for this proposal.
-    pub(crate) delivered: bool,
+    pub(crate) is_verdict_delivered: bool,
 }
 
 /// An encoded block, with its proposals and the state of its execution.
 #[derive(Clone, Debug)]
-pub(crate) struct Body {
+pub(crate) struct ProposedBody {
     pub(crate) bytes: Bytes,
     pub(crate) state: BodyState,
-    pub(crate) proposals: Vec<ProposedIn>,
+    pub(crate) proposals: Vec<BodyProposal>,
     /// The last round in which the block's execution ended without finding it valid or invalid.
-    pub(crate) tried: Option<Round>,
+    pub(crate) inconclusive_round: Option<Round>,
     /// Orders the bodies by their arrival: the lowest number is the oldest.
-    arrival: u64,
+    arrival_number: u64,
 }
 
 /// The bodies of one height, limited in number and total size.
@@ -57,46 +57,46 @@ pub(crate) struct Body {
 /// Evicting a body is safe: if that block is decided after all, sync fetches it.
 #[derive(Debug)]
 pub(crate) struct Bodies {
-    bodies: BTreeMap<Hash, Body>,
-    max_bytes: usize,
-    arrivals: u64,
+    by_hash: BTreeMap<Hash, ProposedBody>,
+    max_total_bytes: usize,
+    arrival_count: u64,
 }
 
 impl Bodies {
     pub(crate) fn new(max_block_bytes: usize) -> Self {
         Self {
-            bodies: BTreeMap::new(),
-            max_bytes: max_block_bytes.saturating_mul(MAX_BYTES_IN_BLOCKS),
-            arrivals: 0,
+            by_hash: BTreeMap::new(),
+            max_total_bytes: max_block_bytes.saturating_mul(MAX_TOTAL_SIZE_IN_BLOCKS),
+            arrival_count: 0,
         }
     }
 
-    pub(crate) fn get(&self, block: &Hash) -> Option<&Body> {
-        self.bodies.get(block)
+    pub(crate) fn get(&self, block: &Hash) -> Option<&ProposedBody> {
+        self.by_hash.get(block)
     }
 
-    pub(crate) fn get_mut(&mut self, block: &Hash) -> Option<&mut Body> {
-        self.bodies.get_mut(block)
+    pub(crate) fn get_mut(&mut self, block: &Hash) -> Option<&mut ProposedBody> {
+        self.by_hash.get_mut(block)
     }
 
     /// Inserts a block, and evicts others while a limit is exceeded. Never evicts those in
     /// `pinned`, which are the core's locked block and valid block.
     pub(crate) fn insert(&mut self, block: Hash, bytes: Bytes, state: BodyState, pinned: &[Hash]) {
-        self.arrivals += 1;
-        let body = Body {
+        self.arrival_count += 1;
+        let body = ProposedBody {
             bytes,
             state,
             proposals: Vec::new(),
-            tried: None,
-            arrival: self.arrivals,
+            inconclusive_round: None,
+            arrival_number: self.arrival_count,
         };
-        self.bodies.insert(block, body);
+        self.by_hash.insert(block, body);
 
-        while self.bodies.len() > MAX_BODIES || self.total_bytes() > self.max_bytes {
+        while self.by_hash.len() > MAX_BODIES || self.total_bytes() > self.max_total_bytes {
             let Some(evicted) = self.next_to_evict(&block, pinned) else {
                 break;
             };
-            self.bodies.remove(&evicted);
+            self.by_hash.remove(&evicted);
         }
     }
 
@@ -104,35 +104,35 @@ impl Bodies {
     /// floods this node with blocks therefore only displaces its own.
     fn next_to_evict(&self, just_inserted: &Hash, pinned: &[Hash]) -> Option<Hash> {
         let mut count_by_proposer: BTreeMap<Option<PublicKey>, usize> = BTreeMap::new();
-        for body in self.bodies.values() {
+        for body in self.by_hash.values() {
             *count_by_proposer.entry(body.first_proposer()).or_default() += 1;
         }
 
-        self.bodies
+        self.by_hash
             .iter()
             .filter(|(hash, _)| *hash != just_inserted && !pinned.contains(hash))
             .max_by_key(|(_, body)| {
                 let blocks_of_proposer = count_by_proposer.get(&body.first_proposer()).copied();
-                (blocks_of_proposer, Reverse(body.arrival))
+                (blocks_of_proposer, Reverse(body.arrival_number))
             })
             .map(|(hash, _)| *hash)
     }
 
     /// Returns the blocks that wait for their execution, ordered by hash.
-    pub(crate) fn unchecked(&self) -> impl Iterator<Item = (&Hash, &Body)> {
-        self.bodies
+    pub(crate) fn unchecked(&self) -> impl Iterator<Item = (&Hash, &ProposedBody)> {
+        self.by_hash
             .iter()
             .filter(|(_, body)| body.state == BodyState::Unchecked)
     }
 
     fn total_bytes(&self) -> usize {
-        self.bodies.values().map(|body| body.bytes.len()).sum()
+        self.by_hash.values().map(|body| body.bytes.len()).sum()
     }
 }
 
-impl Body {
+impl ProposedBody {
     /// Records a proposal of this block, unless one is already recorded for the same round.
-    pub(crate) fn propose(&mut self, proposal: ProposedIn) {
+    pub(crate) fn add_proposal(&mut self, proposal: BodyProposal) {
         let is_round_recorded = self
             .proposals
             .iter()
@@ -148,7 +148,11 @@ impl Body {
     }
 
     /// Returns the verdicts that the core has not received yet, and marks them as delivered.
-    pub(crate) fn verdicts(&mut self, block: Hash, is_valid: bool) -> Vec<BlockVerdict> {
+    pub(crate) fn take_undelivered_verdicts(
+        &mut self,
+        block: Hash,
+        is_valid: bool,
+    ) -> Vec<BlockVerdict> {
         sim_assert!(
             matches!(
                 (self.state, is_valid),
@@ -159,10 +163,10 @@ impl Body {
 
         let mut verdicts = Vec::new();
         for proposal in &mut self.proposals {
-            if proposal.delivered {
+            if proposal.is_verdict_delivered {
                 continue;
             }
-            proposal.delivered = true;
+            proposal.is_verdict_delivered = true;
             verdicts.push(BlockVerdict {
                 round: proposal.round,
                 valid_round: proposal.valid_round,
@@ -190,6 +194,6 @@ mod tests {
         assert!(bodies.get(&keep[0]).is_some(), "the lock was dropped");
         assert!(bodies.get(&Hash([1; 32])).is_none());
         assert!(bodies.get(&Hash([19; 32])).is_some());
-        assert_eq!(bodies.bodies.len(), MAX_BYTES_IN_BLOCKS);
+        assert_eq!(bodies.by_hash.len(), MAX_TOTAL_SIZE_IN_BLOCKS);
     }
 }

@@ -22,7 +22,7 @@ use axolotl_common::{Round, genesis::Timing};
 /// sending the block, and for its execution by the other validators, which may be slower.
 const MAX_BUDGET_DIVISOR: u32 = 4;
 /// The minimum budget is the maximum divided by this, which still fits a few dozen transfers.
-const LEAST_SHARE: u32 = 64;
+const MIN_BUDGET_DIVISOR: u32 = 64;
 /// A height that is decided in round 0 raises the budget by itself divided by this.
 const GROWTH_DIVISOR: u32 = 8;
 /// The first round of a height in which only empty blocks are proposed.
@@ -32,63 +32,64 @@ const FIRST_EMPTY_ROUND: u32 = 6;
 const REPEAT_WINDOW_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
-pub fn build_budget(timing: &Timing) -> Duration {
+pub fn max_build_budget(timing: &Timing) -> Duration {
     Duration::from_millis(timing.propose_ms) / MAX_BUDGET_DIVISOR
 }
 
 /// How round 0 of a height ended, as far as this node saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FirstRound {
+pub(crate) enum FirstRoundOutcome {
     /// The round decided the height.
     Decided,
     /// The round failed without a proposal, so a smaller block would not have helped.
     NoProposal,
     /// The round failed despite a proposal, for an unknown reason.
-    Failed,
+    ProposalFailed,
     /// The round failed, and this node was still executing a block at the propose timeout.
-    Overran,
+    ExecutionOverran,
 }
 
 /// The build budget of the blocks that this node proposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BuildBudget {
-    most: Duration,
+    max_budget: Duration,
     /// The budget of round 0 of the next height.
-    now: Duration,
+    current_budget: Duration,
     /// For how many more heights a failed proposal counts as a repeat of the last one.
-    repeat_window: u32,
+    repeat_window_heights_left: u32,
 }
 
 impl BuildBudget {
     pub(crate) fn new(timing: &Timing) -> Self {
-        let max_budget = build_budget(timing);
+        let max_budget = max_build_budget(timing);
         Self {
-            most: max_budget,
-            now: max_budget,
-            repeat_window: 0,
+            max_budget,
+            current_budget: max_budget,
+            repeat_window_heights_left: 0,
         }
     }
 
     /// Adapts the budget to the outcome of a height that was decided by votes.
-    pub(crate) fn decided(&mut self, outcome: FirstRound) {
-        let has_failed_recently = self.repeat_window > 0;
-        self.repeat_window = self.repeat_window.saturating_sub(1);
+    pub(crate) fn note_decided_height(&mut self, outcome: FirstRoundOutcome) {
+        let has_failed_recently = self.repeat_window_heights_left > 0;
+        self.repeat_window_heights_left = self.repeat_window_heights_left.saturating_sub(1);
 
         match outcome {
-            FirstRound::Decided => {
-                let raised = self.now + self.now / GROWTH_DIVISOR;
-                self.now = raised.min(self.most);
+            FirstRoundOutcome::Decided => {
+                let raised = self.current_budget + self.current_budget / GROWTH_DIVISOR;
+                self.current_budget = raised.min(self.max_budget);
             }
-            FirstRound::NoProposal => {}
-            FirstRound::Failed | FirstRound::Overran => {
-                self.repeat_window = REPEAT_WINDOW_HEIGHTS;
+            FirstRoundOutcome::NoProposal => {}
+            FirstRoundOutcome::ProposalFailed | FirstRoundOutcome::ExecutionOverran => {
+                self.repeat_window_heights_left = REPEAT_WINDOW_HEIGHTS;
 
                 // A single unexplained failure may be a lost message, which a smaller block would
                 // not prevent.
-                let is_execution_too_slow = has_failed_recently || outcome == FirstRound::Overran;
+                let is_execution_too_slow =
+                    has_failed_recently || outcome == FirstRoundOutcome::ExecutionOverran;
                 if is_execution_too_slow {
-                    let min_budget = self.most / LEAST_SHARE;
-                    self.now = (self.now / 2).max(min_budget);
+                    let min_budget = self.max_budget / MIN_BUDGET_DIVISOR;
+                    self.current_budget = (self.current_budget / 2).max(min_budget);
                 }
             }
         }
@@ -99,7 +100,7 @@ impl BuildBudget {
         if round.0 >= FIRST_EMPTY_ROUND {
             Duration::ZERO
         } else {
-            self.now / (1 << round.0)
+            self.current_budget / (1 << round.0)
         }
     }
 }

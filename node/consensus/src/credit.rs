@@ -6,7 +6,7 @@
 //!
 //! The pause exists to gather transactions. A client that awaits its receipt before it sends again
 //! adds nothing during a pause, and is only delayed by it. Such a pause is called *futile*. After
-//! [`FUTILE_PAUSES`] of them in a row, each futile pause refills the bucket, until a pause gathers
+//! [`FUTILE_PAUSES_BEFORE_REFILL`] of them in a row, each futile pause refills the bucket, until a pause gathers
 //! transactions again.
 
 use std::time::Duration;
@@ -15,43 +15,43 @@ use crate::input::Now;
 
 /// Size of the bucket: enough for a long deployment script, but fewer blocks than a JSON-RPC
 /// subscriber may lag behind. With the default pause, an empty bucket refills in 30 s.
-const CREDIT_BLOCKS: u32 = 120;
+const MAX_CREDIT_BLOCKS: u32 = 120;
 
 /// Number of futile pauses in a row after which clients are assumed to await their receipts.
 ///
 /// With ten random arrivals per second, about a quarter of the pauses are futile by chance. Such a
 /// load then causes a refill in fewer than one of 5,000 pauses.
-const FUTILE_PAUSES: u32 = 6;
+const FUTILE_PAUSES_BEFORE_REFILL: u32 = 6;
 
 /// Counts how many more blocks may follow each other without a pause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockCredit {
     /// Length of a full pause, which is also the time in which one token is earned.
-    pause: Duration,
+    full_pause: Duration,
     /// When the bucket will be full again. The time until then stands for the missing tokens.
     full_at: Now,
     /// How many of the latest pauses in a row were futile.
-    futile_pauses: u32,
+    consecutive_futile_pauses: u32,
 }
 
 impl BlockCredit {
     pub(crate) fn new(full_pause: Duration) -> Self {
         Self {
-            pause: full_pause,
+            full_pause,
             full_at: Now::ZERO,
-            futile_pauses: 0,
+            consecutive_futile_pauses: 0,
         }
     }
 
     /// Takes one token for each finalised block.
     pub(crate) fn spend(&mut self, now: Now, block_count: u64) {
         let tokens = u32::try_from(block_count).unwrap_or(u32::MAX);
-        let cost = self.pause.saturating_mul(tokens);
+        let cost = self.full_pause.saturating_mul(tokens);
         let time_to_refill = self.full_at.saturating_sub(now).saturating_add(cost);
 
         // Heavy load and sync finalise more blocks than the bucket holds. They leave the bucket
         // empty, but in no debt.
-        let time_to_refill_from_empty = self.pause * CREDIT_BLOCKS;
+        let time_to_refill_from_empty = self.full_pause * MAX_CREDIT_BLOCKS;
         self.full_at = now + time_to_refill.min(time_to_refill_from_empty);
     }
 
@@ -61,10 +61,10 @@ impl BlockCredit {
     /// A pause is futile if load did not cut it to half or less, and its last transaction arrived
     /// in its first half.
     pub(crate) fn note_pause(&mut self, length: Duration, since_last_arrival: Option<Duration>) {
-        let was_long = length > self.pause / 2;
+        let was_long = length > self.full_pause / 2;
         let was_second_half_idle = since_last_arrival.is_some_and(|age| age >= length / 2);
-        self.futile_pauses = if was_long && was_second_half_idle {
-            self.futile_pauses.saturating_add(1)
+        self.consecutive_futile_pauses = if was_long && was_second_half_idle {
+            self.consecutive_futile_pauses.saturating_add(1)
         } else {
             0
         };
@@ -77,13 +77,13 @@ impl BlockCredit {
 
     /// Returns whether the load seems to come from clients that each await their receipt.
     pub(crate) fn are_receipts_awaited(&self) -> bool {
-        self.futile_pauses >= FUTILE_PAUSES
+        self.consecutive_futile_pauses >= FUTILE_PAUSES_BEFORE_REFILL
     }
 
     /// Returns whether the bucket holds a token for another block.
     pub(crate) fn covers_block(&self, now: Now) -> bool {
         let time_to_refill = self.full_at.saturating_sub(now);
-        time_to_refill <= self.pause * (CREDIT_BLOCKS - 1)
+        time_to_refill <= self.full_pause * (MAX_CREDIT_BLOCKS - 1)
     }
 }
 

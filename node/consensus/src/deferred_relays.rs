@@ -25,17 +25,17 @@ const RETAINED_DECIDED_HEIGHTS: u64 = 2;
 
 /// Whether the messages of one height agree so far, and those of them that were not relayed.
 #[derive(Debug)]
-struct Seen {
+struct HeightAgreement {
     /// The block that every message has supported in round 0; `None` after a disagreement.
-    block: Option<Hash>,
+    agreed_block: Option<Hash>,
     /// At most one message of each kind and author.
-    deferred: Vec<Message>,
+    deferred_messages: Vec<Message>,
 }
 
 /// The deferred messages of the heights that the driver admits, and of the last decided ones.
 #[derive(Debug, Default)]
 pub struct DeferredRelays {
-    heights: BTreeMap<Height, Seen>,
+    by_height: BTreeMap<Height, HeightAgreement>,
 }
 
 impl DeferredRelays {
@@ -46,7 +46,7 @@ impl DeferredRelays {
     /// deferred messages to be relayed once.
     pub fn observe(&mut self, driver: &Driver, message: &Message) -> Vec<Message> {
         let current_height = driver.height().unwrap_or_default();
-        self.heights.retain(|height, _| {
+        self.by_height.retain(|height, _| {
             height.0.saturating_add(RETAINED_DECIDED_HEIGHTS) >= current_height.0
         });
 
@@ -56,26 +56,26 @@ impl DeferredRelays {
 
         // The first message of a height sets the block that later ones are compared with.
         if is_undecided {
-            self.heights.entry(height).or_insert(Seen {
-                block: supported_block,
-                deferred: Vec::new(),
+            self.by_height.entry(height).or_insert(HeightAgreement {
+                agreed_block: supported_block,
+                deferred_messages: Vec::new(),
             });
         }
 
-        let Some(agreement) = self.heights.get_mut(&height) else {
+        let Some(agreement) = self.by_height.get_mut(&height) else {
             return Vec::new();
         };
-        if agreement.block == supported_block {
+        if agreement.agreed_block == supported_block {
             return Vec::new();
         }
 
-        agreement.block = None;
-        let mut to_relay = mem::take(&mut agreement.deferred);
+        agreement.agreed_block = None;
+        let mut to_relay = mem::take(&mut agreement.deferred_messages);
 
         // Votes need no relay once their height is decided, or if they support the only block that
         // was proposed.
         to_relay.retain(|deferred| match deferred.payload {
-            Payload::Vote(_) => is_undecided && !driver.is_expected(deferred),
+            Payload::Vote(_) => is_undecided && !driver.is_vote_for_sole_proposal(deferred),
             _ => true,
         });
         to_relay
@@ -84,19 +84,19 @@ impl DeferredRelays {
     /// Stores an admitted message of the direct topic, which [`Self::observe`] has just seen.
     /// Returns `false` if the message must be relayed now instead.
     pub fn defer(&mut self, driver: &Driver, message: &Message) -> bool {
-        let Some(agreement) = self.heights.get_mut(&message.height()) else {
+        let Some(agreement) = self.by_height.get_mut(&message.height()) else {
             return false;
         };
-        let all_messages_agree = agreement.block.is_some();
+        let all_messages_agree = agreement.agreed_block.is_some();
 
         // An author only repeats a message when its height is stuck, so relay a repetition at once.
-        let is_repetition = agreement.deferred.iter().any(|deferred| {
+        let is_repetition = agreement.deferred_messages.iter().any(|deferred| {
             deferred.kind() == message.kind() && deferred.author() == message.author()
         });
 
         let may_defer = all_messages_agree && !is_repetition && driver.may_send_directly(message);
         if may_defer {
-            agreement.deferred.push(message.clone());
+            agreement.deferred_messages.push(message.clone());
         }
         may_defer
     }

@@ -1,7 +1,7 @@
 //! Effects: the I/O that a validator asks its caller, the *shell*, to perform.
 //!
 //! A *turn* is a list of effects that the shell performs together, with at most one flush of the
-//! consensus log. It results from one input, or from several ([`in_one_turn`]).
+//! consensus log. It results from one input, or from several ([`order_as_one_turn`]).
 
 use std::{sync::Arc, time::Duration};
 
@@ -103,7 +103,7 @@ pub enum Effect {
     },
     /// Cancel a timer.
     CancelTimer(TimerId),
-    /// Build a block on top of the chain, and answer with [`crate::Input::Built`]. If no answer
+    /// Build a block on top of the chain, and answer with [`crate::Input::BlockBuilt`]. If no answer
     /// comes, the only consequence is that the round fails.
     BuildBlock {
         /// Height of the block.
@@ -127,7 +127,7 @@ pub enum Effect {
         /// Round for which the block was requested.
         round: Round,
     },
-    /// Execute a proposed block, and answer with [`crate::Input::Checked`].
+    /// Execute a proposed block, and answer with [`crate::Input::BlockChecked`].
     CheckBlock {
         /// Height of the block.
         height: Height,
@@ -136,14 +136,14 @@ pub enum Effect {
         /// Hash of the block.
         block: Hash,
         /// The encoded block.
-        bytes: Bytes,
+        block_bytes: Bytes,
         /// The builder that the header names. The driver has already checked that it is a validator
         /// of the epoch and, unless the block is proposed again, that it is the proposer.
         builder: PublicKey,
         /// Time limit of the execution, after which the answer is
         /// [`crate::ExecutionVerdict::NotYet`]. It is `None` if a quorum supports the block: then
         /// the block is executed to its end, and judged only by its contents.
-        limit: Option<Duration>,
+        time_limit: Option<Duration>,
     },
     /// Remove the time limit of the running execution, because a quorum now supports the block.
     LiftCheckLimit {
@@ -166,15 +166,15 @@ pub enum Effect {
         /// Why this node could not vote for the block.
         fault: ProposalFault,
     },
-    /// Store a decided block durably, then send [`crate::Input::Begin`] for the next height.
+    /// Store a decided block durably, then send [`crate::Input::BeginHeight`] for the next height.
     Commit {
         /// Proof that the block is final.
         certificate: CommitCertificate,
         /// The encoded block.
-        bytes: Bytes,
+        block_bytes: Bytes,
     },
     /// Start a sync, because other nodes have decided blocks that this node lacks.
-    Behind {
+    StartSync {
         /// The height that the others are deciding, so the block below it exists. The height is not
         /// authenticated if it comes from a message of an epoch that this node does not know yet.
         height_seen: Height,
@@ -191,7 +191,7 @@ pub enum Effect {
         vote: SignedVote,
     },
     /// Durably replace the stored [`Amnesia`], which records what the log is known to have lost.
-    Remember(Amnesia),
+    PersistAmnesia(Amnesia),
     /// The seal of this epoch and of all earlier ones is durable, so the node may now report it.
     Sealed {
         /// The highest sealed epoch.
@@ -216,7 +216,7 @@ pub enum Effect {
 /// The concatenated effects of several inputs can be passed too, so that they share one flush. That
 /// delays the messages of the first inputs until the last one is processed, and changes nothing
 /// else.
-pub fn in_one_turn(effects: Vec<Effect>) -> Vec<Effect> {
+pub fn order_as_one_turn(effects: Vec<Effect>) -> Vec<Effect> {
     let mut appends = Vec::new();
     let mut before_flush = Vec::new();
     let mut after_flush = Vec::new();
@@ -270,7 +270,7 @@ mod tests {
             vec![append(2), timer.clone()],
             vec![append(3), Effect::Flush, sealed(3)],
         ];
-        let joined = in_one_turn(turns.concat());
+        let joined = order_as_one_turn(turns.concat());
         let (first, second, third) = (append(1), append(2), append(3));
         let expected = [
             first,
@@ -282,6 +282,10 @@ mod tests {
             sealed(3),
         ];
         assert_eq!(joined, expected);
-        assert_eq!(in_one_turn(vec![append(1)]), [append(1)], "nothing is sent");
+        assert_eq!(
+            order_as_one_turn(vec![append(1)]),
+            [append(1)],
+            "nothing is sent"
+        );
     }
 }

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{Height, PublicKey};
 
 use crate::{
-    epoch::MAX_FUTURE_HEIGHTS,
     message::{Message, Payload},
+    relative_position::MAX_FUTURE_HEIGHTS,
 };
 
 /// Limit on the buffered votes of one validator: a prevote and a precommit for each height.
@@ -40,8 +40,8 @@ enum BufferPartition {
 #[derive(Debug, Default)]
 pub(crate) struct FutureMessages {
     /// Each message is stored with its arrival number, which orders messages across partitions.
-    shares: BTreeMap<BufferPartition, Vec<(u64, Message)>>,
-    arrivals: u64,
+    partitions: BTreeMap<BufferPartition, Vec<(u64, Message)>>,
+    arrival_count: u64,
 }
 
 impl FutureMessages {
@@ -61,7 +61,7 @@ impl FutureMessages {
                 (BufferPartition::Certificates, MAX_CERTIFICATES)
             }
         };
-        let buffered = self.shares.entry(partition).or_default();
+        let buffered = self.partitions.entry(partition).or_default();
 
         // Compare only the payloads, because each repetition of a message has another copy number.
         let is_duplicate = buffered
@@ -71,8 +71,8 @@ impl FutureMessages {
             return;
         }
 
-        self.arrivals += 1;
-        buffered.push((self.arrivals, message));
+        self.arrival_count += 1;
+        buffered.push((self.arrival_count, message));
 
         // Evict the message that will be needed last: the newest one of the highest height. This
         // may be the message that was just added.
@@ -92,7 +92,7 @@ impl FutureMessages {
     /// messages of lower heights.
     pub(crate) fn take(&mut self, height: Height) -> Vec<Message> {
         let mut of_height = Vec::new();
-        for buffered in self.shares.values_mut() {
+        for buffered in self.partitions.values_mut() {
             for (arrival, message) in std::mem::take(buffered) {
                 if message.height() == height {
                     of_height.push((arrival, message));
@@ -101,7 +101,7 @@ impl FutureMessages {
                 }
             }
         }
-        self.shares.retain(|_, buffered| !buffered.is_empty());
+        self.partitions.retain(|_, buffered| !buffered.is_empty());
 
         of_height.sort_by_key(|(arrival, _)| *arrival);
         of_height.into_iter().map(|(_, message)| message).collect()
@@ -109,7 +109,7 @@ impl FutureMessages {
 
     /// Drops all messages, because their epoch has ended or is sealed.
     pub(crate) fn clear(&mut self) {
-        self.shares.clear();
+        self.partitions.clear();
     }
 }
 
@@ -198,7 +198,7 @@ mod tests {
         let seven = future.take(Height(7));
         assert_eq!(seven.len(), MAX_VOTES_PER_VALIDATOR - 1 + 1);
         assert_eq!(future.take(Height(9)), [proposal(3, 9)]);
-        assert!(future.shares.is_empty());
+        assert!(future.partitions.is_empty());
     }
 
     #[test]
@@ -219,7 +219,7 @@ mod tests {
             }
             assert_eq!(future.take(Height(height)), expected, "{height}");
         }
-        assert!(future.shares.is_empty());
+        assert!(future.partitions.is_empty());
     }
 
     #[test]

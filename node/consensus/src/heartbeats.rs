@@ -10,7 +10,7 @@
 //! 1. **Contact.** Heartbeats from a quorum that may vote are a sign of life, just as a block is.
 //!    So an idle chain needs no blocks to keep its veto in force.
 //! 2. **Idle blocks.** Empty blocks are rare only while every validator's heartbeats arrive and
-//!    none asks for blocks. Otherwise they come every [`WATCHFUL_INTERVAL`], the rate that all
+//!    none asks for blocks. Otherwise they come every [`FREQUENT_BLOCK_INTERVAL`], the rate that all
 //!    failure detection by votes assumes.
 //! 3. **Exits.** A validator has *exited* if it closed its connection and has sent nothing since.
 //!    With `n` validators and a quorum of `q`, the veto shrinks to `exitVetoMs` once `n - q + 1`
@@ -28,9 +28,9 @@ use axolotl_common::{ChainRef, KeyPair, PublicKey};
 
 pub use self::message::{PeerHeartbeat, SignedHeartbeat};
 use crate::{
-    agent::Situation,
+    agent::LocalView,
     driver::{Admission, Driver},
-    input::{Config, Now},
+    input::{ConsensusConfig, Now},
     mutant,
 };
 
@@ -39,12 +39,13 @@ use crate::{
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a heartbeat after which a validator has missed one. The exits that it last reported
 /// then no longer count.
-const MISSED_AFTER: Duration = Duration::from_secs(3);
-const _: () = assert!(MISSED_AFTER.as_millis() <= axolotl_common::genesis::MIN_VETO_MS as u128);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
+const _: () =
+    assert!(HEARTBEAT_TIMEOUT.as_millis() <= axolotl_common::genesis::MIN_VETO_MS as u128);
 /// Shortest time between two relays of one author's heartbeats.
 const MIN_RELAY_INTERVAL: Duration = Duration::from_millis(250);
 /// Longest interval between empty blocks while a validator asks for blocks or misses heartbeats.
-const WATCHFUL_INTERVAL: Duration = Duration::from_secs(5);
+const FREQUENT_BLOCK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a validator asks for blocks after it starts to vote. A rolling upgrade waits for the
 /// votes of each restarted validator, and there are no votes without blocks.
 const PROBATION_PERIOD: Duration = Duration::from_secs(15);
@@ -56,11 +57,11 @@ const MIN_EXIT_REPORTERS: usize = 2;
 
 /// The newest heartbeat that was received from a validator.
 #[derive(Debug)]
-struct Heard {
+struct ReceivedHeartbeat {
     heartbeat: PeerHeartbeat,
-    at: Now,
+    received_at: Now,
     /// When this node last relayed any heartbeat of this validator.
-    relayed: Now,
+    last_relayed_at: Now,
 }
 
 /// Sends this node's heartbeats, and applies the [three rules](self) to those that it receives.
@@ -71,23 +72,23 @@ pub(crate) struct Heartbeats {
     /// Length of the veto once exits are confirmed; `None` if the chain does not use that rule.
     exit_veto: Option<Duration>,
     /// Interval between empty blocks while they are needed; `None` if they always come that often.
-    watchful_interval: Option<Duration>,
+    frequent_block_interval: Option<Duration>,
     /// Sequence number of this node's last heartbeat.
-    sequence: u64,
-    sends_at: Now,
+    last_sequence: u64,
+    next_heartbeat_at: Now,
     /// Since when this node has been able to vote without interruption.
     voting_since: Option<Now>,
     /// Whether this node asks for frequent empty blocks.
     wants_blocks: bool,
     /// At most one entry for each validator.
-    heard: BTreeMap<PublicKey, Heard>,
+    latest_received: BTreeMap<PublicKey, ReceivedHeartbeat>,
     /// The latest time at which a quorum that may vote is known to have been alive.
-    contact: Option<Now>,
+    last_quorum_contact_at: Option<Now>,
 }
 
 impl Heartbeats {
     /// Creates the initial state. Returns `None` if the chain does not use heartbeats.
-    pub(crate) fn new(config: &Config) -> Option<Self> {
+    pub(crate) fn new(config: &ConsensusConfig) -> Option<Self> {
         let timing = &config.timing;
         if !timing.has_heartbeats() {
             return None;
@@ -95,55 +96,57 @@ impl Heartbeats {
 
         // While heartbeats are missed only blocks renew the veto, so three must fit into one veto.
         let third_of_veto = Duration::from_millis(timing.seal_veto_ms / 3);
-        let watchful_interval = WATCHFUL_INTERVAL.min(third_of_veto);
+        let watchful_interval = FREQUENT_BLOCK_INTERVAL.min(third_of_veto);
         let idle_interval = Duration::from_millis(timing.empty_block_interval_ms);
 
         Some(Self {
             chain: config.chain,
             key: config.key.clone(),
             exit_veto: timing.exit_veto_ms.map(Duration::from_millis),
-            watchful_interval: (watchful_interval < idle_interval).then_some(watchful_interval),
+            frequent_block_interval: (watchful_interval < idle_interval)
+                .then_some(watchful_interval),
             // The incarnation in the high bits keeps sequence numbers rising across restarts.
-            sequence: config.incarnation << 32,
-            sends_at: Now::ZERO,
+            last_sequence: config.incarnation << 32,
+            next_heartbeat_at: Now::ZERO,
             voting_since: None,
             wants_blocks: false,
-            heard: BTreeMap::new(),
-            contact: None,
+            latest_received: BTreeMap::new(),
+            last_quorum_contact_at: None,
         })
     }
 
     /// Returns when the next heartbeat or early empty block is due.
     pub(crate) fn wakes_at(&self, driver: &Driver) -> Now {
-        match self.block_due(driver) {
-            Some(block_due_at) => block_due_at.min(self.sends_at),
-            None => self.sends_at,
+        match self.early_block_due_at(driver) {
+            Some(block_due_at) => block_due_at.min(self.next_heartbeat_at),
+            None => self.next_heartbeat_at,
         }
     }
 
     /// Returns this node's heartbeat, if one is due. `has_pending_record` says whether a planned
     /// epoch record waits for a block.
-    pub(crate) fn send(
+    pub(crate) fn sign_if_due(
         &mut self,
         now: Now,
         driver: &Driver,
-        situation: &Situation,
+        situation: &LocalView,
         has_pending_record: bool,
     ) -> Option<SignedHeartbeat> {
-        if now < self.sends_at {
+        if now < self.next_heartbeat_at {
             return None;
         }
 
         // Send the next heartbeat early if a closed connection starts to count as an exit before
         // then, because a recovery is waiting for that report.
-        self.sends_at = self
+        self.next_heartbeat_at = self
             .exits(now, driver, situation)
             .map(|(_, counts_from)| counts_from)
             .filter(|counts_from| *counts_from > now)
             .fold(now + HEARTBEAT_INTERVAL, Now::min);
 
         let validators = driver.validators()?;
-        self.heard.retain(|key, _| validators.contains(key));
+        self.latest_received
+            .retain(|key, _| validators.contains(key));
 
         let is_voting = may_vote(driver);
         self.voting_since = if is_voting {
@@ -156,23 +159,24 @@ impl Heartbeats {
         // A sealed validator still sends heartbeats, which say that it may not vote. An unfit node,
         // or one on the wrong volume, sends none.
         let own_key = self.key.public();
-        let may_send =
-            validators.contains(&own_key) && driver.other_volume().is_none() && !driver.is_unfit();
+        let may_send = validators.contains(&own_key)
+            && driver.mismatched_volume().is_none()
+            && !driver.is_unfit();
         if !may_send {
             return None;
         }
 
         // While heights are short, votes already show that this node is alive.
-        if now < driver.entered()? + HEARTBEAT_INTERVAL {
+        if now < driver.height_entered_at()? + HEARTBEAT_INTERVAL {
             return None;
         }
 
-        self.sequence += 1;
+        self.last_sequence += 1;
         let heartbeat = PeerHeartbeat {
             epoch: validators.epoch(),
             height: driver.height()?,
             validator: own_key,
-            sequence: self.sequence,
+            sequence: self.last_sequence,
             votes: is_voting,
             wants_blocks: self.wants_blocks,
             exited: self.exited_validators(now, driver, situation),
@@ -213,17 +217,19 @@ impl Heartbeats {
         // Every new heartbeat counts here, but relays are rate-limited, so that one validator
         // cannot flood the network.
         let recently_relayed_at = self
-            .heard
+            .latest_received
             .get(&author)
-            .map(|previous| previous.relayed)
+            .map(|previous| previous.last_relayed_at)
             .filter(|relayed_at| now < *relayed_at + MIN_RELAY_INTERVAL);
-        let received = Heard {
+        let received = ReceivedHeartbeat {
             heartbeat: signed.heartbeat,
-            at: now,
-            relayed: recently_relayed_at.unwrap_or(now),
+            received_at: now,
+            last_relayed_at: recently_relayed_at.unwrap_or(now),
         };
-        self.heard.insert(author, received);
-        self.contact = self.contact.max(self.quorum_last_seen(now, driver));
+        self.latest_received.insert(author, received);
+        self.last_quorum_contact_at = self
+            .last_quorum_contact_at
+            .max(self.quorum_last_seen(now, driver));
 
         if recently_relayed_at.is_some() {
             Admission::Ignore("its author sends too often")
@@ -233,19 +239,20 @@ impl Heartbeats {
     }
 
     /// Returns the time since heartbeats last showed that a quorum that may vote was alive.
-    pub(crate) fn contact(&self, now: Now) -> Option<Duration> {
+    pub(crate) fn time_since_quorum_contact(&self, now: Now) -> Option<Duration> {
         if mutant!(ContactIgnored) {
             return None;
         }
-        self.contact.map(|alive_at| now.saturating_sub(alive_at))
+        self.last_quorum_contact_at
+            .map(|alive_at| now.saturating_sub(alive_at))
     }
 
     /// Returns when an idle height must start early, ahead of the regular empty-block interval.
     /// Further heartbeats may postpone that time.
-    pub(crate) fn block_due(&self, driver: &Driver) -> Option<Now> {
-        let watchful_interval = self.watchful_interval?;
-        let height_entered_at = driver.entered()?;
-        if !driver.is_resting() || !may_vote(driver) {
+    pub(crate) fn early_block_due_at(&self, driver: &Driver) -> Option<Now> {
+        let watchful_interval = self.frequent_block_interval?;
+        let height_entered_at = driver.height_entered_at()?;
+        if !driver.awaits_empty_block() || !may_vote(driver) {
             return None;
         }
 
@@ -281,8 +288,8 @@ impl Heartbeats {
         if mutant!(MissedHeartbeatStaysIdle) {
             return None;
         }
-        let last_seen_at = latest.map_or(height_entered_at, |latest| latest.at);
-        Some(last_seen_at + MISSED_AFTER)
+        let last_seen_at = latest.map_or(height_entered_at, |latest| latest.received_at);
+        Some(last_seen_at + HEARTBEAT_TIMEOUT)
     }
 
     /// Returns the shorter veto, if enough validators report that enough others have exited.
@@ -290,12 +297,12 @@ impl Heartbeats {
         &self,
         now: Now,
         driver: &Driver,
-        situation: &Situation,
+        situation: &LocalView,
     ) -> Option<Duration> {
         let shorter_veto = self.exit_veto?;
 
         // Every quorum contains at least one member of any group of this size.
-        let blocking_count = driver.validators()?.blocking();
+        let blocking_count = driver.validators()?.blocking_minority();
         let required_exits = if mutant!(OneExitSuffices) {
             1
         } else {
@@ -313,10 +320,13 @@ impl Heartbeats {
 
         // A peer's report counts only for exits that this node has seen too, and only while that
         // peer is connected and sends heartbeats. An older report may no longer be true.
-        for (author, latest) in &self.heard {
-            let is_connected = situation.peers.iter().any(|peer| peer.key == *author);
-            let is_fresh =
-                is_of_current_height(&latest.heartbeat, driver) && now < latest.at + MISSED_AFTER;
+        for (author, latest) in &self.latest_received {
+            let is_connected = situation
+                .connected_peers
+                .iter()
+                .any(|peer| peer.key == *author);
+            let is_fresh = is_of_current_height(&latest.heartbeat, driver)
+                && now < latest.received_at + HEARTBEAT_TIMEOUT;
             let is_report_usable = (is_connected && is_fresh) || mutant!(StaleWitness);
 
             let confirmed_exits = exited_here
@@ -337,7 +347,7 @@ impl Heartbeats {
         &self,
         now: Now,
         driver: &Driver,
-        situation: &Situation,
+        situation: &LocalView,
         has_pending_record: bool,
     ) -> bool {
         let is_on_probation = self
@@ -349,7 +359,7 @@ impl Heartbeats {
         let next_height = situation.head.height.next();
         let has_pending_change = has_pending_record
             || situation.forks.newest() > situation.forks.at(next_height)
-            || situation.params.seen_from(next_height).next.is_some();
+            || situation.params.as_of(next_height).next.is_some();
 
         let must_show_own_votes = is_on_probation && !mutant!(RestartStaysIdle);
         let awaits_missing_votes = is_validator_missing && !mutant!(MissingVotesStayIdle);
@@ -358,8 +368,12 @@ impl Heartbeats {
     }
 
     /// Returns the newest heartbeat of a validator, if it is of the current height.
-    fn current_heartbeat_of(&self, driver: &Driver, validator: &PublicKey) -> Option<&Heard> {
-        self.heard
+    fn current_heartbeat_of(
+        &self,
+        driver: &Driver,
+        validator: &PublicKey,
+    ) -> Option<&ReceivedHeartbeat> {
+        self.latest_received
             .get(validator)
             .filter(|latest| is_of_current_height(&latest.heartbeat, driver))
     }
@@ -368,11 +382,11 @@ impl Heartbeats {
     /// current height. This node counts as seen now.
     fn quorum_last_seen(&self, now: Now, driver: &Driver) -> Option<Now> {
         let mut last_seen_times: Vec<Now> = self
-            .heard
+            .latest_received
             .values()
             .filter(|latest| latest.heartbeat.votes || mutant!(SealedKeepsContact))
             .filter(|latest| is_of_current_height(&latest.heartbeat, driver))
-            .map(|latest| latest.at)
+            .map(|latest| latest.received_at)
             .collect();
         if may_vote(driver) {
             last_seen_times.push(now);
@@ -390,10 +404,10 @@ impl Heartbeats {
         &self,
         now: Now,
         driver: &Driver,
-        situation: &Situation,
+        situation: &LocalView,
     ) -> impl Iterator<Item = (PublicKey, Now)> {
         situation
-            .closed
+            .closed_connections
             .iter()
             .filter_map(move |(key, closed_for)| {
                 let grace_period = if mutant!(ExitsAtOnce) {
@@ -402,9 +416,12 @@ impl Heartbeats {
                     self.exit_veto?
                 };
 
-                let last_vote_at = driver.last_votes().find(|last| last.validator == *key)?.at;
-                let last_seen_at = match self.heard.get(key) {
-                    Some(latest) => latest.at.max(last_vote_at),
+                let last_vote_at = driver
+                    .last_votes()
+                    .find(|last| last.validator == *key)?
+                    .last_seen_at;
+                let last_seen_at = match self.latest_received.get(key) {
+                    Some(latest) => latest.received_at.max(last_vote_at),
                     None => last_vote_at,
                 };
 
@@ -422,7 +439,7 @@ impl Heartbeats {
         &self,
         now: Now,
         driver: &Driver,
-        situation: &Situation,
+        situation: &LocalView,
     ) -> Vec<PublicKey> {
         self.exits(now, driver, situation)
             .filter(|(_, counts_from)| *counts_from <= now)
@@ -432,7 +449,7 @@ impl Heartbeats {
 }
 
 fn may_vote(driver: &Driver) -> bool {
-    driver.votes() && !driver.is_unfit()
+    driver.is_voter() && !driver.is_unfit()
 }
 
 /// Returns whether a heartbeat names the epoch and height that the driver is deciding.

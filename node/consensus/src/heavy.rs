@@ -44,31 +44,31 @@ const fn pause_after(duration: Duration) -> Duration {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HeavyRounds {
     /// When the running heavy round was announced; `None` if none is running.
-    announced: Option<Now>,
+    announced_at: Option<Now>,
     /// Lowest height at which the next heavy round may run.
-    next_height: Height,
+    next_allowed_height: Height,
     /// When the previous heavy round ended.
-    ended: Now,
+    previous_ended_at: Now,
     /// How long the previous heavy round took. After a failure it is raised, to extend the pause.
-    took: Duration,
+    previous_duration: Duration,
     /// How many heavy rounds in a row have decided no block.
-    failures: u32,
+    consecutive_failures: u32,
 }
 
 impl HeavyRounds {
     pub(crate) fn is_running(&self) -> bool {
-        self.announced.is_some()
+        self.announced_at.is_some()
     }
 
     /// Returns the time until the pause after the previous heavy round is over.
     pub(crate) fn pause_left(&self, now: Now) -> Duration {
-        let pause_ends_at = self.ended + pause_after(self.took);
+        let pause_ends_at = self.previous_ended_at + pause_after(self.previous_duration);
         pause_ends_at.saturating_sub(now)
     }
 
     /// Returns whether this node may announce a heavy round of its own.
     pub(crate) fn may_lead(&self, now: Now, height: Height) -> bool {
-        height >= self.next_height && self.pause_left(now).is_zero()
+        height >= self.next_allowed_height && self.pause_left(now).is_zero()
     }
 
     /// Returns whether this node accepts a leader's announcement of a heavy round.
@@ -77,23 +77,24 @@ impl HeavyRounds {
     /// previous round by itself, and an honest leader must not be refused. A Byzantine leader can
     /// therefore take up to half of the time.
     pub(crate) fn may_follow(&self, now: Now, height: Height) -> bool {
-        let has_paused_enough = height >= self.next_height && now >= self.ended + self.took;
+        let has_paused_enough = height >= self.next_allowed_height
+            && now >= self.previous_ended_at + self.previous_duration;
         has_paused_enough || mutant!(HeavyWithoutPause)
     }
 
     /// Starts a heavy round at this height.
     pub(crate) fn start(&mut self, now: Now, height: Height) {
-        self.announced = Some(now);
-        self.next_height = Height(height.0.saturating_add(HEAVY_SHARE_DIVISOR.into()));
+        self.announced_at = Some(now);
+        self.next_allowed_height = Height(height.0.saturating_add(HEAVY_SHARE_DIVISOR.into()));
     }
 
     /// Ends the running heavy round, if there is one, and resets the back-off.
     pub(crate) fn end(&mut self, now: Now) {
         if self.is_running() {
-            self.ended = now;
-            self.took = self.elapsed(now);
-            self.announced = None;
-            self.failures = 0;
+            self.previous_ended_at = now;
+            self.previous_duration = self.elapsed(now);
+            self.announced_at = None;
+            self.consecutive_failures = 0;
         }
     }
 
@@ -101,33 +102,33 @@ impl HeavyRounds {
     pub(crate) fn fail(&mut self, now: Now) {
         sim_assert!(self.is_running(), "a heavy round is running");
 
-        let consecutive_failures = self.failures.saturating_add(1);
+        let consecutive_failures = self.consecutive_failures.saturating_add(1);
         self.end(now);
-        self.failures = consecutive_failures;
+        self.consecutive_failures = consecutive_failures;
 
         // Validators of release 0.4 end every heavy round early, so a failed round may be short,
         // and would be retried soon. Each failure also shrinks the build budget of the next blocks.
         // So count the round as longer with each failure, which extends the pause.
-        self.took = TOLERABLE_DELAY
+        self.previous_duration = TOLERABLE_DELAY
             .saturating_mul(consecutive_failures)
-            .clamp(self.took, HEAVY_TIMEOUT);
+            .clamp(self.previous_duration, HEAVY_TIMEOUT);
     }
 
     /// Returns whether the latest heavy round, running or ended, started at this height.
-    pub(crate) fn includes(&self, height: Height) -> bool {
-        self.next_height.0 == height.0.saturating_add(HEAVY_SHARE_DIVISOR.into())
+    pub(crate) fn started_at_height(&self, height: Height) -> bool {
+        self.next_allowed_height.0 == height.0.saturating_add(HEAVY_SHARE_DIVISOR.into())
     }
 
     /// Returns how much of [`HEAVY_TIMEOUT`] the running heavy round has used; zero without one.
     pub(crate) fn elapsed(&self, now: Now) -> Duration {
-        match self.announced {
+        match self.announced_at {
             Some(announced_at) => now.saturating_sub(announced_at).min(HEAVY_TIMEOUT),
             None => Duration::ZERO,
         }
     }
 
     /// Returns how much of [`HEAVY_TIMEOUT`] the running heavy round has left; zero without one.
-    pub(crate) fn left(&self, now: Now) -> Duration {
+    pub(crate) fn time_left(&self, now: Now) -> Duration {
         if self.is_running() && !mutant!(HeavyRoundNotExtended) {
             HEAVY_TIMEOUT - self.elapsed(now)
         } else {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentInput,
-    amnesia::Testimony,
+    amnesia::AmnesiaAnswer,
     message::{Message, SignedVote},
-    proposer::Terms,
+    proposer::LeaderTerms,
 };
 
 /// A point in time on a monotonic clock: the time since the start of the process or simulation.
@@ -33,7 +33,7 @@ pub struct BlockSummary {
 
 /// Configuration of a driver.
 #[derive(Clone, Debug)]
-pub struct Config {
+pub struct ConsensusConfig {
     /// The identity of the chain, which every signature covers.
     pub chain: ChainRef,
     /// Key of this node. While the key is not in the validator set, the node follows consensus
@@ -48,11 +48,11 @@ pub struct Config {
     /// The chain's timeouts and block intervals.
     pub timing: Timing,
     /// How long a validator leads.
-    pub terms: Terms,
+    pub leader_terms: LeaderTerms,
     /// Maximum size of an encoded block.
     pub max_block_bytes: usize,
     /// Reads the header of an encoded block. Returns `None` if the bytes are not a block.
-    pub summary: fn(&[u8]) -> Option<BlockSummary>,
+    pub read_summary: fn(&[u8]) -> Option<BlockSummary>,
 }
 
 /// The data needed to decide a height. All of it follows from the chain below the height.
@@ -70,7 +70,7 @@ pub struct HeightStart {
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// Certificate of the parent block, which is sent to nodes that still vote on that block.
     pub last_certificate: Option<CommitCertificate>,
-    /// Values that replace those of the [`Config`] from this height on.
+    /// Values that replace those of the [`ConsensusConfig`] from this height on.
     pub limits: Option<HeightLimits>,
 }
 
@@ -81,7 +81,7 @@ pub struct HeightLimits {
     pub min_block_interval_ms: u64,
     /// See [`Timing::empty_block_interval_ms`].
     pub empty_block_interval_ms: u64,
-    /// See [`Config::max_block_bytes`].
+    /// See [`ConsensusConfig::max_block_bytes`].
     pub max_block_bytes: usize,
     /// The gas limit of a block, if the fee is fixed. `None` if full blocks raise the base fee.
     pub fixed_fee_gas_limit: Option<u64>,
@@ -103,13 +103,13 @@ pub enum TimerKind {
     /// Time after which an idle height starts, to decide an empty block.
     EmptyBlock,
     /// Time for which a busy proposer lets transactions gather before it builds its round 0 block.
-    Gather,
+    GatherTransactions,
     /// Grace period for the proposal of a leader whose connection has closed.
-    Suspect,
+    DisconnectedLeader,
     /// Delay before a sync, or between two requests for one, while other nodes seem to be ahead.
-    Behind,
+    SyncDelay,
     /// Interval at which the amnesia check repeats its question.
-    Amnesia,
+    AmnesiaRetry,
 }
 
 /// Identifies one timer.
@@ -125,7 +125,7 @@ pub struct TimerId {
 
 /// The result of executing a proposed block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ExecutionVerdict {
     /// The block may be voted for.
     Valid,
     /// The block may not be voted for, and every node that executes it finds the same. The
@@ -141,13 +141,13 @@ pub enum Verdict {
 pub enum Input {
     /// Start this height, and abandon a lower one. The parent block is durable, whether votes or
     /// sync brought it. The current height can start again under a newer epoch.
-    Begin(HeightStart),
+    BeginHeight(HeightStart),
     /// A message arrived.
     Message(Message),
     /// A timer elapsed.
     Timer(TimerId),
     /// Answer to [`crate::Effect::BuildBlock`]: a block that this node built and executed.
-    Built {
+    BlockBuilt {
         /// Height of the request.
         height: Height,
         /// Round of the request.
@@ -155,14 +155,14 @@ pub enum Input {
         /// Hash of the block.
         block: Hash,
         /// The encoded block.
-        bytes: Bytes,
+        block_bytes: Bytes,
         /// Number of transactions in the block.
-        transactions: usize,
+        transaction_count: usize,
         /// Gas that the transactions used.
-        gas: u64,
+        gas_used: u64,
     },
     /// Answer to [`crate::Effect::CheckBlock`].
-    Checked {
+    BlockChecked {
         /// Height of the request.
         height: Height,
         /// Round of the request.
@@ -170,12 +170,12 @@ pub enum Input {
         /// Hash of the block.
         block: Hash,
         /// The result of the execution.
-        verdict: Verdict,
+        verdict: ExecutionVerdict,
     },
     /// Whether there is *work* to put into a block: an executable transaction or an epoch record.
-    Work(bool),
+    HasWork(bool),
     /// Whether all waiting work is heavy transactions, which are too slow for an ordinary block.
-    OnlyHeavy(bool),
+    HasOnlyHeavyWork(bool),
     /// A validator, which may be this node, has started to execute a heavy transaction for its
     /// block of round 0.
     HeavyBlock {
@@ -185,31 +185,31 @@ pub enum Input {
         builder: PublicKey,
     },
     /// Number of executable transactions that the last block left in the txpool. The shell sends
-    /// this before [`Input::Begin`].
+    /// this before [`Input::BeginHeight`].
     Backlog(usize),
     /// Time since a transaction last became executable. The shell sends this before the timer
     /// [`TimerKind::NextBlock`].
-    Quiet(Duration),
+    TimeSinceLastTransaction(Duration),
     /// A peer reports the highest vote by this node that it holds. This answers
     /// [`crate::Effect::AskHighestVotes`], but may also arrive at any later time.
-    HighestVoteSeen(Testimony),
+    HighestVoteSeen(AmnesiaAnswer),
     /// A vote by this node was found in a certificate. It may show that the log has lost votes, but
     /// does not count as an answer to the amnesia check.
     OwnVoteSeen(SignedVote),
     /// A commit certificate for a block above this node's head was verified.
-    Certified(CommitCertificate),
+    CertificateVerified(CommitCertificate),
     /// A verified epoch record proves that earlier epochs have ended. The value is the position at
     /// which the new epoch starts.
     EpochEnded(Frontier),
     /// Whether the registry forbids this validator to vote, because its disk seems to be an old
     /// copy. A hold must be set before [`Driver::replay`](crate::Driver::replay).
-    Hold(bool),
+    HeldAsOldCopy(bool),
     /// A peer holds this node's signed statement that it has sealed an epoch. This may come in
     /// answer to [`crate::Effect::AskHighestVotes`], or at any other time.
     SealSeen(SealNote),
     /// This node is about to stop. If it is the leader, it proposes a block at once, and names
     /// another leader in that block.
-    Leave,
+    PrepareToStop,
     /// The round-trip times that the network layer last measured. They replace all earlier ones.
     RoundTrips(Vec<(PublicKey, Duration)>),
     /// The last connection to this peer has closed.

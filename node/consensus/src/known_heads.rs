@@ -17,24 +17,24 @@ const REPORTED_HEAD_TTL: Duration = Duration::from_secs(24 * 3_600);
 /// The last reported head of each node that has been a validator within the last day.
 #[derive(Debug)]
 pub struct KnownHeads {
-    started: Now,
+    node_started_at: Now,
     /// The height of each validator's head, and when the validator reported it.
-    known: BTreeMap<PublicKey, (Height, Now)>,
+    reported_heads: BTreeMap<PublicKey, (Height, Now)>,
 }
 
 impl KnownHeads {
     /// Creates an empty list when the node starts.
     pub fn new(started_at: Now) -> Self {
         Self {
-            started: started_at,
-            known: BTreeMap::new(),
+            node_started_at: started_at,
+            reported_heads: BTreeMap::new(),
         }
     }
 
     /// Forgets the validators that are in none of `sets`. This is for chains with full copies, from
     /// which a replaced validator can fetch any block.
     pub fn forget_replaced(&mut self, sets: &[Option<&ValidatorSet>]) {
-        self.known
+        self.reported_heads
             .retain(|key, _| sets.iter().flatten().any(|set| set.contains(key)));
     }
 
@@ -43,7 +43,7 @@ impl KnownHeads {
     ///
     /// Returns `None` while less than a quorum is connected. The chain then needs an absent
     /// validator in order to continue, and that validator may need any block.
-    pub fn needed(
+    pub fn lowest_needed_height(
         &mut self,
         now: Now,
         own_key: &PublicKey,
@@ -61,12 +61,15 @@ impl KnownHeads {
         for key in other_validators {
             // A validator that has not reported since this node started may be at any height, so
             // assume that it needs every block.
-            let head = self.known.entry(key).or_insert((Height(0), self.started));
+            let head = self
+                .reported_heads
+                .entry(key)
+                .or_insert((Height(0), self.node_started_at));
             if let Some(height) = peer_heads.get(&key) {
                 *head = (*height, now);
             }
         }
-        self.known
+        self.reported_heads
             .retain(|_, (_, reported_at)| now.saturating_sub(*reported_at) < REPORTED_HEAD_TTL);
 
         let connected_validators = current_set
@@ -79,7 +82,11 @@ impl KnownHeads {
             return None;
         }
 
-        let lowest_head = self.known.values().map(|(height, _)| *height).min();
+        let lowest_head = self
+            .reported_heads
+            .values()
+            .map(|(height, _)| *height)
+            .min();
         match lowest_head {
             Some(height) if !mutant!(PrunedAboveHeads) => Some(height),
             // Without other validators, no block has to be kept for them.

@@ -33,7 +33,7 @@ use crate::{input::Now, message::Vote};
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
 /// Number of recent proposals whose prevotes are still timed. A distant validator's votes arrive
 /// several heights late. At fifty blocks per second, this number covers 300 ms.
-const MAX_PROPOSALS: usize = 16;
+const MAX_TIMED_PROPOSALS: usize = 16;
 /// Each prevote moves an estimate up or down by at most the estimate divided by this.
 const STEP_DIVISOR: u32 = 16;
 /// Lower bound of that step size, without which an estimate near zero could not grow.
@@ -46,41 +46,41 @@ const MIN_GAIN_DIVISOR: u32 = 4;
 
 /// A recent proposal whose prevotes are being timed.
 #[derive(Debug)]
-struct Proposed {
-    place: (Height, Round),
+struct TimedProposal {
+    height_and_round: (Height, Round),
     leader: PublicKey,
     /// When the proposal arrived, or when this node sent it.
-    at: Now,
+    first_seen_at: Now,
     /// The validators whose prevote has been timed already.
-    voted: BTreeSet<PublicKey>,
+    timed_voters: BTreeSet<PublicKey>,
 }
 
 /// The [measured latencies](self), with at most one entry for each pair of validators.
 #[derive(Debug)]
-pub(crate) struct Latencies {
-    me: PublicKey,
+pub(crate) struct ValidatorLatencies {
+    own_key: PublicKey,
     round_trips: BTreeMap<PublicKey, Duration>,
-    proposed: VecDeque<Proposed>,
+    recent_proposals: VecDeque<TimedProposal>,
     /// The estimated prevote delays, by leader and then by voter.
-    votes: BTreeMap<PublicKey, BTreeMap<PublicKey, Duration>>,
+    prevote_delays: BTreeMap<PublicKey, BTreeMap<PublicKey, Duration>>,
     /// The proposer of the latest proposal.
-    leader: Option<PublicKey>,
+    last_leader: Option<PublicKey>,
 }
 
-impl Latencies {
+impl ValidatorLatencies {
     pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
-            me: own_key,
+            own_key,
             round_trips: BTreeMap::new(),
-            proposed: VecDeque::new(),
-            votes: BTreeMap::new(),
-            leader: None,
+            recent_proposals: VecDeque::new(),
+            prevote_delays: BTreeMap::new(),
+            last_leader: None,
         }
     }
 
     /// Forgets the measurements of all nodes that are not among these validators.
-    pub(crate) fn enter(&mut self, validators: &ValidatorSet) {
-        self.votes.retain(|leader, delays| {
+    pub(crate) fn retain_validators(&mut self, validators: &ValidatorSet) {
+        self.prevote_delays.retain(|leader, delays| {
             delays.retain(|voter, _| validators.contains(voter));
             validators.contains(leader)
         });
@@ -109,22 +109,22 @@ impl Latencies {
         leader: PublicKey,
     ) {
         let is_already_timed = self
-            .proposed
+            .recent_proposals
             .iter()
-            .any(|proposal| proposal.place == height_and_round);
+            .any(|proposal| proposal.height_and_round == height_and_round);
         if is_already_timed {
             return;
         }
 
-        if self.proposed.len() == MAX_PROPOSALS {
-            self.proposed.pop_front();
+        if self.recent_proposals.len() == MAX_TIMED_PROPOSALS {
+            self.recent_proposals.pop_front();
         }
-        self.leader = Some(leader);
-        self.proposed.push_back(Proposed {
-            place: height_and_round,
+        self.last_leader = Some(leader);
+        self.recent_proposals.push_back(TimedProposal {
+            height_and_round,
             leader,
-            at: now,
-            voted: BTreeSet::new(),
+            first_seen_at: now,
+            timed_voters: BTreeSet::new(),
         });
     }
 
@@ -135,19 +135,19 @@ impl Latencies {
             return;
         }
         let Some(proposal) = self
-            .proposed
+            .recent_proposals
             .iter_mut()
-            .find(|proposal| proposal.place == (vote.height, vote.round))
+            .find(|proposal| proposal.height_and_round == (vote.height, vote.round))
         else {
             return;
         };
-        let is_first_copy = proposal.voted.insert(vote.validator);
+        let is_first_copy = proposal.timed_voters.insert(vote.validator);
         if !is_first_copy {
             return;
         }
 
-        let delay = now.saturating_sub(proposal.at);
-        let delays = self.votes.entry(proposal.leader).or_default();
+        let delay = now.saturating_sub(proposal.first_seen_at);
+        let delays = self.prevote_delays.entry(proposal.leader).or_default();
         let estimate = delays.entry(vote.validator).or_insert(delay);
 
         // Move the estimate towards the sample by a limited step. It then follows the median, and a
@@ -184,7 +184,7 @@ impl Latencies {
 
     /// Returns the latency between a validator and this node in one direction, if it is known.
     fn one_way_latency(&self, validator: &PublicKey) -> Option<Duration> {
-        if *validator == self.me {
+        if *validator == self.own_key {
             return Some(Duration::ZERO);
         }
         let round_trip = self.round_trips.get(validator)?;
@@ -193,8 +193,8 @@ impl Latencies {
 
     /// Returns the time from a leader's proposal until a quorum, including the leader, has executed
     /// the block. Returns `None` if too little has been measured.
-    fn reach(&self, leader: &PublicKey, validators: &ValidatorSet) -> Option<Duration> {
-        let prevote_delays = self.votes.get(leader)?;
+    fn quorum_latency(&self, leader: &PublicKey, validators: &ValidatorSet) -> Option<Duration> {
+        let prevote_delays = self.prevote_delays.get(leader)?;
         let leader_to_here = self.one_way_latency(leader)?;
 
         // Convert each delay, which was measured here, into the time from the leader's sending of
@@ -218,7 +218,7 @@ impl Latencies {
 
     /// Returns the eligible validator with the lowest quorum latency, other than this node.
     /// Validators that have not led yet, and so have no measurement, rank last.
-    pub(crate) fn best_other(
+    pub(crate) fn best_other_leader(
         &self,
         validators: &ValidatorSet,
         is_eligible: impl Fn(&PublicKey) -> bool,
@@ -227,23 +227,25 @@ impl Latencies {
             .members()
             .iter()
             .map(|member| member.public_key)
-            .filter(|key| *key != self.me && is_eligible(key))
+            .filter(|key| *key != self.own_key && is_eligible(key))
             .min_by_key(|key| {
-                let quorum_latency = self.reach(key, validators).unwrap_or(Duration::MAX);
+                let quorum_latency = self
+                    .quorum_latency(key, validators)
+                    .unwrap_or(Duration::MAX);
                 (quorum_latency, *key)
             })
     }
 
     /// Returns the eligible validator with the lowest quorum latency, if that is so much lower than
     /// this node's that the lead should pass to that validator.
-    pub(crate) fn successor(
+    pub(crate) fn faster_successor(
         &self,
         validators: &ValidatorSet,
         is_eligible: impl Fn(&PublicKey) -> bool,
     ) -> Option<PublicKey> {
-        let own_latency = self.reach(&self.me, validators)?;
-        let candidate = self.best_other(validators, is_eligible)?;
-        let candidate_latency = self.reach(&candidate, validators)?;
+        let own_latency = self.quorum_latency(&self.own_key, validators)?;
+        let candidate = self.best_other_leader(validators, is_eligible)?;
+        let candidate_latency = self.quorum_latency(&candidate, validators)?;
 
         let gain = own_latency.checked_sub(candidate_latency)?;
         let required_gain = MIN_GAIN.max(own_latency / MIN_GAIN_DIVISOR);
@@ -251,11 +253,14 @@ impl Latencies {
     }
 
     /// Returns the uncapped round trip to a validator, and its prevote delay under the last leader.
-    pub(crate) fn of(&self, validator: &PublicKey) -> (Option<Duration>, Option<Duration>) {
+    pub(crate) fn round_trip_and_prevote_delay(
+        &self,
+        validator: &PublicKey,
+    ) -> (Option<Duration>, Option<Duration>) {
         let round_trip = self.round_trips.get(validator).copied();
         let prevote_delay = self
-            .leader
-            .and_then(|leader| self.votes.get(&leader)?.get(validator).copied());
+            .last_leader
+            .and_then(|leader| self.prevote_delays.get(&leader)?.get(validator).copied());
         (round_trip, prevote_delay)
     }
 }

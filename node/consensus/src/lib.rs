@@ -31,7 +31,7 @@
 //! - what is logged and replayed ([`LogRecord`]);
 //! - whether this node may sign at all (`amnesia`, `signatures`).
 //!
-//! A height starts with [`Input::Begin`]. It then stays idle until there is a reason for round 0:
+//! A height starts with [`Input::BeginHeight`]. It then stays idle until there is a reason for round 0:
 //! an authenticated message about the height, something to put into a block, the end of the
 //! empty-block interval, or a missed heartbeat (`heartbeats`). The driver always starts the core
 //! before it passes on any input, because the core drops some kinds of messages before its start.
@@ -55,10 +55,10 @@
 //!    change ([`seats`]).
 //! 10. The size of a quorum comes from [`axolotl_common::QuorumRule`], here and everywhere.
 //! 11. Nothing is signed below a certified block that the node lacks, or in an epoch that has
-//!     provably ended ([`Witnesses`]).
+//!     provably ended ([`PendingFrontierProofs`]).
 //!
 //! # Crash and replay
-//! After a restart, [`Startup`] determines which lost blocks the node must regain first, and what
+//! After a restart, [`StartupDecision`] determines which lost blocks the node must regain first, and what
 //! its consensus log has lost. [`Driver::replay`] then takes the height to decide and the records
 //! of the log. It drops the records of other heights and epochs, and restores locks, votes and
 //! blocks from the rest. Votes are sent again, with new [`Message::copy`] numbers. Nothing of a
@@ -66,7 +66,7 @@
 //!
 //! # Deviations
 //! Sync does not pass through the core. The shell verifies the certificates, stores the blocks, and
-//! sends [`Input::Begin`].
+//! sends [`Input::BeginHeight`].
 //!
 //! A node that still receives votes for a height long after deciding it answers with the commit
 //! certificate ([`message::Payload::Decided`]). Otherwise a node could stay behind on an idle
@@ -77,12 +77,13 @@ mod amnesia;
 mod attendance;
 mod bodies;
 mod budget;
+mod committee;
 mod context;
 mod credit;
 mod deferred_relays;
 mod driver;
 mod effect;
-mod epoch;
+mod frontier_proofs;
 mod future;
 mod hang;
 mod heartbeats;
@@ -99,6 +100,7 @@ mod pace;
 mod pending;
 mod proposer;
 mod pruning;
+mod relative_position;
 mod relays;
 mod resume;
 pub mod seats;
@@ -106,35 +108,34 @@ mod signatures;
 mod summaries;
 pub mod timestamps;
 mod validator;
-mod validators;
-mod witnesses;
 
 #[cfg(test)]
 mod test_support;
 
 use axolotl_common::mutant;
 
-pub use amnesia::{Amnesia, LogEnd, LossSign, LostVotes, Testimony, highest_votes};
-pub use attendance::{LastSigned, LastVote};
-pub use budget::build_budget;
+pub use amnesia::{Amnesia, AmnesiaAnswer, LogEnd, LossEvidence, LostVotes, highest_votes};
+pub use attendance::{LastSignedVote, LastVote};
+pub use budget::max_build_budget;
 pub use deferred_relays::DeferredRelays;
 pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
-pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
+pub use effect::{Effect, FatalError, ProposalFault, order_as_one_turn};
+pub use frontier_proofs::PendingFrontierProofs;
 pub use hang::HangDetector;
 pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
 pub use heavy::{HEAVY_TIMEOUT, MAX_HEAVY_PAUSE};
 pub use input::{
-    BlockSummary, Config, HeightLimits, HeightStart, Input, Now, TimerId, TimerKind, Verdict,
+    BlockSummary, ConsensusConfig, ExecutionVerdict, HeightLimits, HeightStart, Input, Now,
+    TimerId, TimerKind,
 };
 pub use known_heads::KnownHeads;
 pub use log_record::{LogEntry, LogRecord};
 pub use message::{DecodeError, Message, MessageKind, SignedVote};
 pub use pace::BATCH_GAS;
-pub use pending::NotKept;
-pub use proposer::{Terms, proposer_order};
+pub use pending::PlannedRecordRefusal;
+pub use proposer::{LeaderTerms, proposer_order};
 pub use pruning::prunable_below;
-pub use relays::Relays;
-pub use resume::{DiskEvidence, Resume, Startup, proven_block};
+pub use relays::RelayLimiter;
+pub use resume::{DiskEvidence, StartupAction, StartupDecision, proven_block};
 pub use signatures::Contradiction;
 pub use validator::Validator;
-pub use witnesses::Witnesses;

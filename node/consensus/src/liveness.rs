@@ -3,7 +3,7 @@
 //! The timeouts of Tendermint's steps grow by a fixed amount with each round, up to a cap. With
 //! doubling timeouts, a chain that was halted for a while can be hours away from its next round.
 //!
-//! [`Ahead`] decides when messages of later heights trigger a sync. If other nodes are two or more
+//! [`SyncTrigger`] decides when messages of later heights trigger a sync. If other nodes are two or more
 //! heights ahead, it does so at once. If they are one ahead, it first waits for a grace period,
 //! because the remaining votes of the current height are probably about to arrive.
 
@@ -14,7 +14,7 @@ use axolotl_common::{Height, Round, genesis::Timing};
 use crate::input::TimerKind;
 
 /// Grace period before a sync, if other nodes are only one height ahead.
-const AHEAD_TIMEOUT: Duration = Duration::from_millis(200);
+const SYNC_GRACE_PERIOD: Duration = Duration::from_millis(200);
 /// Interval at which the amnesia check repeats its question.
 pub(crate) const AMNESIA_INTERVAL: Duration = Duration::from_secs(1);
 /// A proposer lets transactions gather for at most the propose timeout divided by this: 60 of
@@ -38,85 +38,93 @@ pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duratio
         TimerKind::Prevote => step_timeout(timing.prevote_ms),
         TimerKind::Precommit => step_timeout(timing.precommit_ms),
         TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_ms),
-        TimerKind::NextBlock => Duration::from_millis(timing.pause_ms()),
+        TimerKind::NextBlock => Duration::from_millis(timing.max_pause_ms()),
         TimerKind::EmptyBlock => {
             // This timer starts after the pause between heights, which is part of the interval.
-            Duration::from_millis(timing.empty_block_interval_ms - timing.pause_ms())
+            Duration::from_millis(timing.empty_block_interval_ms - timing.max_pause_ms())
         }
-        TimerKind::Gather => Duration::from_millis(timing.propose_ms) / GATHER_DIVISOR,
-        TimerKind::Suspect => Duration::from_millis(timing.propose_ms) / SUSPECT_DIVISOR,
-        TimerKind::Behind => AHEAD_TIMEOUT,
-        TimerKind::Amnesia => AMNESIA_INTERVAL,
+        TimerKind::GatherTransactions => Duration::from_millis(timing.propose_ms) / GATHER_DIVISOR,
+        TimerKind::DisconnectedLeader => Duration::from_millis(timing.propose_ms) / SUSPECT_DIVISOR,
+        TimerKind::SyncDelay => SYNC_GRACE_PERIOD,
+        TimerKind::AmnesiaRetry => AMNESIA_INTERVAL,
     }
 }
 
-/// What the driver must do about other nodes that may be ahead. The timer is [`TimerKind::Behind`].
+/// What the driver must do about other nodes that may be ahead. The timer is [`TimerKind::SyncDelay`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AheadAction {
+pub(crate) enum SyncTriggerAction {
     /// Do nothing: either no node is ahead, or the timer is already running.
     Wait,
     /// Set the timer to this grace period.
-    Grace(Duration),
+    StartGracePeriod(Duration),
     /// Request a sync up to this height, and set the timer to this delay before the next request.
-    Sync(Height, Duration),
+    RequestSync(Height, Duration),
 }
 
 /// Turns messages of later heights into rate-limited requests for a sync.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead {
+pub(crate) struct SyncTrigger {
     /// The highest height at which other nodes were seen since the last request for a sync.
-    seen: Option<Height>,
+    highest_peer_height: Option<Height>,
     /// Whether the timer runs, either for a grace period or for the delay between two requests.
-    waiting: bool,
+    is_timer_running: bool,
 }
 
-impl Ahead {
+impl SyncTrigger {
     /// Handles a message that shows other nodes at `peer_height`.
-    pub(crate) fn note(
+    pub(crate) fn note_peer_height(
         &mut self,
         peer_height: Height,
         own_height: Height,
         retry_interval: Duration,
-    ) -> AheadAction {
+    ) -> SyncTriggerAction {
         if peer_height <= own_height {
-            return AheadAction::Wait;
+            return SyncTriggerAction::Wait;
         }
 
-        self.seen = self.seen.max(Some(peer_height));
-        if self.waiting {
-            return AheadAction::Wait;
+        self.highest_peer_height = self.highest_peer_height.max(Some(peer_height));
+        if self.is_timer_running {
+            return SyncTriggerAction::Wait;
         }
 
-        self.waiting = true;
+        self.is_timer_running = true;
         let heights_behind = peer_height.0 - own_height.0;
         if heights_behind > 1 {
-            self.seen = None;
-            AheadAction::Sync(peer_height, retry_interval)
+            self.highest_peer_height = None;
+            SyncTriggerAction::RequestSync(peer_height, retry_interval)
         } else {
-            AheadAction::Grace(AHEAD_TIMEOUT)
+            SyncTriggerAction::StartGracePeriod(SYNC_GRACE_PERIOD)
         }
     }
 
     /// Handles the expiry of the timer: requests a sync if other nodes are still known to be ahead.
-    pub(crate) fn elapsed(&mut self, own_height: Height, retry_interval: Duration) -> AheadAction {
-        self.waiting = false;
+    pub(crate) fn on_timer(
+        &mut self,
+        own_height: Height,
+        retry_interval: Duration,
+    ) -> SyncTriggerAction {
+        self.is_timer_running = false;
 
-        match self.seen.take() {
+        match self.highest_peer_height.take() {
             Some(peer_height) if peer_height > own_height => {
-                self.waiting = true;
-                AheadAction::Sync(peer_height, retry_interval)
+                self.is_timer_running = true;
+                SyncTriggerAction::RequestSync(peer_height, retry_interval)
             }
-            _ => AheadAction::Wait,
+            _ => SyncTriggerAction::Wait,
         }
     }
 
     /// Handles the start of a new height, at which the driver has cancelled all timers.
-    pub(crate) fn begin(&mut self, own_height: Height, retry_interval: Duration) -> AheadAction {
-        self.waiting = false;
+    pub(crate) fn on_new_height(
+        &mut self,
+        own_height: Height,
+        retry_interval: Duration,
+    ) -> SyncTriggerAction {
+        self.is_timer_running = false;
 
-        match self.seen.take() {
-            Some(peer_height) => self.note(peer_height, own_height, retry_interval),
-            None => AheadAction::Wait,
+        match self.highest_peer_height.take() {
+            Some(peer_height) => self.note_peer_height(peer_height, own_height, retry_interval),
+            None => SyncTriggerAction::Wait,
         }
     }
 }
@@ -139,8 +147,8 @@ mod tests {
             (TimerKind::Rebroadcast, 0, 700),
             (TimerKind::Rebroadcast, 1_000, 700),
             (TimerKind::EmptyBlock, 0, 5_000),
-            (TimerKind::Gather, 0, 60),
-            (TimerKind::Suspect, 0, 75),
+            (TimerKind::GatherTransactions, 0, 60),
+            (TimerKind::DisconnectedLeader, 0, 75),
         ];
         for (kind, round, ms) in table {
             assert_eq!(
@@ -154,21 +162,37 @@ mod tests {
     #[test]
     fn sync_requests_are_rate_limited_and_delayed_when_only_one_height_behind() {
         let pause = Duration::from_millis(700);
-        let mut ahead = Ahead::default();
+        let mut ahead = SyncTrigger::default();
         let h = Height;
-        assert_eq!(ahead.note(h(5), h(5), pause), AheadAction::Wait);
         assert_eq!(
-            ahead.note(h(6), h(5), pause),
-            AheadAction::Grace(AHEAD_TIMEOUT)
+            ahead.note_peer_height(h(5), h(5), pause),
+            SyncTriggerAction::Wait
         );
-        assert_eq!(ahead.note(h(9), h(5), pause), AheadAction::Wait);
-        assert_eq!(ahead.elapsed(h(5), pause), AheadAction::Sync(h(9), pause));
-        assert_eq!(ahead.note(h(8), h(5), pause), AheadAction::Wait, "pause");
-        assert_eq!(ahead.begin(h(6), pause), AheadAction::Sync(h(8), pause));
-        assert_eq!(ahead.elapsed(h(8), pause), AheadAction::Wait);
         assert_eq!(
-            ahead.note(h(10), h(8), pause),
-            AheadAction::Sync(h(10), pause)
+            ahead.note_peer_height(h(6), h(5), pause),
+            SyncTriggerAction::StartGracePeriod(SYNC_GRACE_PERIOD)
+        );
+        assert_eq!(
+            ahead.note_peer_height(h(9), h(5), pause),
+            SyncTriggerAction::Wait
+        );
+        assert_eq!(
+            ahead.on_timer(h(5), pause),
+            SyncTriggerAction::RequestSync(h(9), pause)
+        );
+        assert_eq!(
+            ahead.note_peer_height(h(8), h(5), pause),
+            SyncTriggerAction::Wait,
+            "pause"
+        );
+        assert_eq!(
+            ahead.on_new_height(h(6), pause),
+            SyncTriggerAction::RequestSync(h(8), pause)
+        );
+        assert_eq!(ahead.on_timer(h(8), pause), SyncTriggerAction::Wait);
+        assert_eq!(
+            ahead.note_peer_height(h(10), h(8), pause),
+            SyncTriggerAction::RequestSync(h(10), pause)
         );
     }
 }

@@ -29,7 +29,7 @@ use crate::{
 
 /// Time between two transactions at which the interval between blocks reaches its maximum. At these
 /// 4,000 transactions per second a block has more than 200, so its fixed cost is negligible.
-const BUSY_SPACING: Duration = Duration::from_micros(250);
+const FULL_LOAD_ARRIVAL_INTERVAL: Duration = Duration::from_micros(250);
 /// Gas of a batch: 238 transfers, beside which the fixed cost of a block is negligible. This is
 /// half the gas target of the default gas limit, so a sustainable load does not raise the base fee.
 pub const BATCH_GAS: u32 = 5_000_000;
@@ -45,44 +45,44 @@ const MAX_LIGHT_LOAD_TRANSACTIONS: usize = 4;
 
 /// Computes the waits before this node's next block from the blocks that it last built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Pace {
+pub(crate) struct BlockPacer {
     /// The interval between blocks under full load.
-    longest: Duration,
+    max_block_interval: Duration,
     /// When this node started to build its last block.
-    last: Option<Now>,
+    last_block_started_at: Option<Now>,
     /// How long the transactions of the last block had gathered, which is the time between the
     /// starts of the last two blocks. `None` until this node has started two blocks.
-    gathered: Option<Duration>,
+    last_gather_time: Option<Duration>,
     /// How long after the start of the last block the next one may start.
-    distance: Duration,
+    block_interval: Duration,
     /// Time in which [`BATCH_GAS`] arrives, at the rate of the last block and of the one before it.
-    batch_times: [Duration; 2],
+    batch_arrival_times: [Duration; 2],
     /// Number of transactions in the last block.
-    transactions: usize,
+    last_block_transactions: usize,
     /// Gas that the last block used.
-    gas: u64,
+    last_block_gas: u64,
 }
 
-impl Pace {
+impl BlockPacer {
     pub(crate) fn new(timing: &Timing) -> Self {
         Self {
-            longest: timeout(timing, TimerKind::Gather, Round(0)),
-            last: None,
-            gathered: None,
-            distance: Duration::ZERO,
-            batch_times: [Duration::MAX; 2],
-            transactions: 0,
-            gas: 0,
+            max_block_interval: timeout(timing, TimerKind::GatherTransactions, Round(0)),
+            last_block_started_at: None,
+            last_gather_time: None,
+            block_interval: Duration::ZERO,
+            batch_arrival_times: [Duration::MAX; 2],
+            last_block_transactions: 0,
+            last_block_gas: 0,
         }
     }
 
     /// Returns how much longer transactions should gather before the next block is built.
-    pub(crate) fn left(&self, now: Now) -> Duration {
-        let until_interval_ends = match self.last {
-            Some(started_at) => (started_at + self.distance).saturating_sub(now),
+    pub(crate) fn gather_time_left(&self, now: Now) -> Duration {
+        let until_interval_ends = match self.last_block_started_at {
+            Some(started_at) => (started_at + self.block_interval).saturating_sub(now),
             None => Duration::ZERO,
         };
-        until_interval_ends.min(self.until_batch(now, BATCH_GAS))
+        until_interval_ends.min(self.time_until_batch(now, BATCH_GAS))
     }
 
     /// Returns the gas of the next batch, if `backlog` transactions wait when its height starts.
@@ -94,11 +94,11 @@ impl Pace {
 
         // If the backlog is as large as the last block, that block may have hit its limit of bytes
         // or of execution time. Waiting longer would then not make the next block any larger.
-        if backlog >= self.transactions {
+        if backlog >= self.last_block_transactions {
             return BATCH_GAS;
         }
 
-        let gas_per_transaction = self.gas / self.transactions as u64;
+        let gas_per_transaction = self.last_block_gas / self.last_block_transactions as u64;
         let backlog_gas = gas_per_transaction * backlog as u64;
 
         // Aim below the gas limit. A full block then exceeds the batch, which shows that the load
@@ -116,24 +116,24 @@ impl Pace {
     pub(crate) fn pause(&self, now: Now, batch_gas: u32, batch_timeout: Duration) -> Duration {
         // Under load, count the timeout from the start of the last block, because transactions have
         // already gathered while that block was being decided.
-        let timeout_starts_at = match self.last {
-            Some(started_at) if !self.is_light() => started_at,
+        let timeout_starts_at = match self.last_block_started_at {
+            Some(started_at) if !self.is_load_light() => started_at,
             _ => now,
         };
 
         let until_timeout = (timeout_starts_at + batch_timeout).saturating_sub(now);
-        until_timeout.min(self.until_batch(now, batch_gas))
+        until_timeout.min(self.time_until_batch(now, batch_gas))
     }
 
     /// Returns the time until transactions with `batch_gas` should have arrived for the next block.
-    fn until_batch(&self, now: Now, batch_gas: u32) -> Duration {
+    fn time_until_batch(&self, now: Now, batch_gas: u32) -> Duration {
         // Use the higher rate of the last two blocks. A single block may be empty only because the
         // base fee has to fall, which says nothing about the load.
-        let [by_last_block, by_previous_block] = self.batch_times;
+        let [by_last_block, by_previous_block] = self.batch_arrival_times;
         let standard_batch_time = by_last_block.min(by_previous_block);
         let batch_time = standard_batch_time.saturating_mul(batch_gas) / BATCH_GAS;
 
-        let since_last_block = now.saturating_sub(self.last.unwrap_or(now));
+        let since_last_block = now.saturating_sub(self.last_block_started_at.unwrap_or(now));
         batch_time.saturating_sub(since_last_block)
     }
 
@@ -141,28 +141,31 @@ impl Pace {
     ///
     /// The txpool cannot tell this, because it is not empty even at light load: a client that gets
     /// its receipt from a faster node sends again before the proposer has stored the block.
-    pub(crate) fn is_light(&self) -> bool {
-        self.transactions <= MAX_LIGHT_LOAD_TRANSACTIONS
+    pub(crate) fn is_load_light(&self) -> bool {
+        self.last_block_transactions <= MAX_LIGHT_LOAD_TRANSACTIONS
     }
 
     /// Returns whether `time` is after the start of the last block, or no block was started yet.
-    pub(crate) fn is_since_last(&self, time: Now) -> bool {
-        self.last.is_none_or(|started_at| started_at < time)
+    pub(crate) fn is_after_last_block_start(&self, time: Now) -> bool {
+        self.last_block_started_at
+            .is_none_or(|started_at| started_at < time)
     }
 
     /// Records that this node starts to build a block.
-    pub(crate) fn started(&mut self, now: Now) {
-        self.gathered = self.last.map(|started_at| now.saturating_sub(started_at));
-        self.last = Some(now);
-        self.distance = Duration::ZERO;
+    pub(crate) fn note_build_started(&mut self, now: Now) {
+        self.last_gather_time = self
+            .last_block_started_at
+            .map(|started_at| now.saturating_sub(started_at));
+        self.last_block_started_at = Some(now);
+        self.block_interval = Duration::ZERO;
     }
 
     /// Records the size of the block that was just built, and estimates the load from it.
-    pub(crate) fn built(&mut self, transaction_count: usize, gas_used: u64) {
-        self.transactions = transaction_count;
-        self.gas = gas_used;
+    pub(crate) fn note_block_built(&mut self, transaction_count: usize, gas_used: u64) {
+        self.last_block_transactions = transaction_count;
+        self.last_block_gas = gas_used;
 
-        let Some(gather_time) = self.gathered else {
+        let Some(gather_time) = self.last_gather_time else {
             return;
         };
 
@@ -171,11 +174,12 @@ impl Pace {
             .saturating_mul(BATCH_GAS)
             .checked_div(u32::try_from(gas_used).unwrap_or(u32::MAX))
             .unwrap_or(Duration::MAX);
-        self.batch_times = [batch_time, self.batch_times[0]];
+        self.batch_arrival_times = [batch_time, self.batch_arrival_times[0]];
 
         // The interval before the next block is proportional to the load: the transactions of this
         // block, as a fraction of those that full load would have brought in the same time.
-        let arrivals_at_full_load = gather_time.as_micros() / BUSY_SPACING.as_micros();
+        let arrivals_at_full_load =
+            gather_time.as_micros() / FULL_LOAD_ARRIVAL_INTERVAL.as_micros();
         let full_load_count = u32::try_from(arrivals_at_full_load)
             .unwrap_or(u32::MAX)
             .max(1);
@@ -183,7 +187,7 @@ impl Pace {
             .unwrap_or(u32::MAX)
             .min(full_load_count);
         let load_fraction = f64::from(capped_count) / f64::from(full_load_count);
-        self.distance = self.longest.mul_f64(load_fraction);
+        self.block_interval = self.max_block_interval.mul_f64(load_fraction);
     }
 }
 
@@ -196,16 +200,16 @@ mod tests {
     /// Makes blocks for ten seconds, each of them as soon as it may be started and the one before it is decided, and
     /// returns how many.
     fn blocks(spacing: Duration, height: Duration) -> u32 {
-        let mut pace = Pace::new(&Timing::default());
+        let mut pace = BlockPacer::new(&Timing::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, 0);
         while now < Duration::from_secs(10) {
             // A block needs a transaction.
             now = now.max(spacing * (included + 1));
-            now += pace.left(now);
-            pace.started(now);
+            now += pace.gather_time_left(now);
+            pace.note_build_started(now);
             let arrived = u32::try_from(now.as_micros() / spacing.as_micros()).unwrap();
             let count = arrived - included;
-            pace.built(count as usize, u64::from(count) * TRANSFER_GAS);
+            pace.note_block_built(count as usize, u64::from(count) * TRANSFER_GAS);
             included = arrived;
             blocks += 1;
             now += height;
@@ -219,9 +223,9 @@ mod tests {
         // Idle: a block for each transaction, at once.
         assert_eq!(blocks(ms(100), ms(6)), 100);
         // Busy: 60 ms apart.
-        let busy = blocks(BUSY_SPACING, ms(6));
+        let busy = blocks(FULL_LOAD_ARRIVAL_INTERVAL, ms(6));
         assert!((165..=175).contains(&busy), "{busy}");
-        let between = blocks(2 * BUSY_SPACING, ms(6));
+        let between = blocks(2 * FULL_LOAD_ARRIVAL_INTERVAL, ms(6));
         assert!((2 * busy - 20..=2 * busy).contains(&between), "{between}");
         // Heights that take longer are not slowed down.
         assert_eq!(blocks(ms(1), ms(80)), 125);
@@ -230,16 +234,16 @@ mod tests {
     /// Runs a chain with a batch timeout of 250 ms and heights of 20 ms, and returns the transfers in each of its last blocks.
     fn batches(per_second: u64, fixed_fee_gas_limit: Option<u64>) -> Vec<u64> {
         let ms = Duration::from_millis;
-        let mut pace = Pace::new(&Timing::default());
+        let mut pace = BlockPacer::new(&Timing::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, Vec::new());
         for _ in 0..50 {
             let backlog = per_second * now.as_micros() as u64 / 1_000_000 - included;
             let gas = pace.batch_gas(backlog as usize, fixed_fee_gas_limit);
             now += pace.pause(now, gas, ms(250));
-            now += pace.left(now);
-            pace.started(now);
+            now += pace.gather_time_left(now);
+            pace.note_build_started(now);
             let count = per_second * now.as_micros() as u64 / 1_000_000 - included;
-            pace.built(count as usize, count * TRANSFER_GAS);
+            pace.note_block_built(count as usize, count * TRANSFER_GAS);
             included += count;
             blocks.push(count);
             now += ms(20);
@@ -288,9 +292,9 @@ mod tests {
     fn under_load_the_time_to_decide_a_height_counts_towards_the_batch_timeout() {
         let ms = Duration::from_millis;
         for (transfers, height_ms, pause_ms) in [(100, 100, 150), (100, 300, 0), (1, 100, 250)] {
-            let mut pace = Pace::new(&Timing::default());
-            pace.started(ms(1_000));
-            pace.built(transfers, transfers as u64 * TRANSFER_GAS);
+            let mut pace = BlockPacer::new(&Timing::default());
+            pace.note_build_started(ms(1_000));
+            pace.note_block_built(transfers, transfers as u64 * TRANSFER_GAS);
             assert_eq!(
                 pace.pause(ms(1_000 + height_ms), MAX_BATCH_GAS, ms(250)),
                 ms(pause_ms)
@@ -300,9 +304,9 @@ mod tests {
 
     #[test]
     fn a_batch_does_not_grow_without_a_backlog_or_when_blocks_may_be_full() {
-        let (mut pace, limit) = (Pace::new(&Timing::default()), Some(20_400_000));
+        let (mut pace, limit) = (BlockPacer::new(&Timing::default()), Some(20_400_000));
         assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "no block yet");
-        pace.built(400, 400 * TRANSFER_GAS);
+        pace.note_block_built(400, 400 * TRANSFER_GAS);
         assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "all await receipts");
         assert_eq!(pace.batch_gas(200, limit), MAX_BATCH_GAS);
         assert_eq!(pace.batch_gas(400, limit), BATCH_GAS, "blocks may be full");
@@ -311,16 +315,16 @@ mod tests {
     #[test]
     fn one_empty_block_under_a_backlog_causes_no_pause() {
         let ms = Duration::from_millis;
-        let mut pace = Pace::new(&Timing::default());
+        let mut pace = BlockPacer::new(&Timing::default());
         for (now, transfers) in [(0, 900), (10, 900), (100, 0)] {
-            pace.started(ms(now));
-            pace.built(transfers, transfers as u64 * TRANSFER_GAS);
+            pace.note_build_started(ms(now));
+            pace.note_block_built(transfers, transfers as u64 * TRANSFER_GAS);
         }
-        assert_eq!(pace.until_batch(ms(110), BATCH_GAS), Duration::ZERO);
-        pace.started(ms(110));
-        pace.built(0, 0);
+        assert_eq!(pace.time_until_batch(ms(110), BATCH_GAS), Duration::ZERO);
+        pace.note_build_started(ms(110));
+        pace.note_block_built(0, 0);
         assert!(
-            pace.until_batch(ms(120), BATCH_GAS) > ms(250),
+            pace.time_until_batch(ms(120), BATCH_GAS) > ms(250),
             "the load has ended"
         );
     }
@@ -328,29 +332,33 @@ mod tests {
     #[test]
     fn a_client_that_waits_for_each_receipt_is_not_slowed_down() {
         let ms = Duration::from_millis;
-        let mut pace = Pace::new(&Timing::default());
+        let mut pace = BlockPacer::new(&Timing::default());
         for block in 0..100 {
             let now = ms(8) * block;
-            assert_eq!(pace.left(now), Duration::ZERO, "block {block}");
-            pace.started(now);
-            pace.built(1, TRANSFER_GAS);
+            assert_eq!(pace.gather_time_left(now), Duration::ZERO, "block {block}");
+            pace.note_build_started(now);
+            pace.note_block_built(1, TRANSFER_GAS);
         }
     }
 
     #[test]
     fn a_burst_of_transactions_delays_only_one_block_by_at_most_the_maximum_interval() {
         let ms = Duration::from_millis;
-        let mut pace = Pace::new(&Timing::default());
-        pace.started(ms(0));
-        pace.built(usize::MAX, 0);
-        assert_eq!(pace.left(ms(0)), Duration::ZERO, "nothing is known yet");
-        pace.started(ms(0));
-        pace.built(usize::MAX, 0);
-        assert_eq!(pace.left(ms(0)), ms(60));
-        assert_eq!(pace.left(ms(59)), ms(1));
-        assert_eq!(pace.left(ms(5_000)), Duration::ZERO);
-        pace.started(ms(5_000));
-        pace.built(1, TRANSFER_GAS);
-        assert!(pace.left(ms(5_000)) < ms(1));
+        let mut pace = BlockPacer::new(&Timing::default());
+        pace.note_build_started(ms(0));
+        pace.note_block_built(usize::MAX, 0);
+        assert_eq!(
+            pace.gather_time_left(ms(0)),
+            Duration::ZERO,
+            "nothing is known yet"
+        );
+        pace.note_build_started(ms(0));
+        pace.note_block_built(usize::MAX, 0);
+        assert_eq!(pace.gather_time_left(ms(0)), ms(60));
+        assert_eq!(pace.gather_time_left(ms(59)), ms(1));
+        assert_eq!(pace.gather_time_left(ms(5_000)), Duration::ZERO);
+        pace.note_build_started(ms(5_000));
+        pace.note_block_built(1, TRANSFER_GAS);
+        assert!(pace.gather_time_left(ms(5_000)) < ms(1));
     }
 }

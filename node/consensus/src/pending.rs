@@ -19,10 +19,10 @@ use std::sync::Arc;
 use axolotl_common::{
     Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height,
     ParamsSchedule, SignedRecord, ValidatorSet,
-    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_proposed},
+    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_pending_record},
     owners::check_succession,
     params::FixedParams,
-    proposal::Motion,
+    proposal::ProposedChange,
     sim_assert,
 };
 
@@ -34,14 +34,14 @@ const MAX_PENDING_RECORDS: usize = 4;
 
 /// The state of the chain that decides whether the next block may carry a record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing<'a> {
+pub(crate) struct RecordCheckContext<'a> {
     pub(crate) chain: &'a ChainRef,
     /// The keys that may sign the chain's records.
     pub(crate) authorities: &'a Authorities,
     /// The validators of the next block.
     pub(crate) validators: &'a ValidatorSet,
     /// The height of the next block.
-    pub(crate) height: Height,
+    pub(crate) next_height: Height,
     /// The fork that the chain follows and any that it has scheduled, as of the head.
     pub(crate) forks: ForkSchedule,
     /// The newest fork that the genesis names.
@@ -54,47 +54,47 @@ pub(crate) struct Standing<'a> {
 
 /// The result of inserting a record that is not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum RecordInsertion {
     /// The record is new, and is now pending.
-    New,
+    Inserted,
     /// The record was already pending, and this copy added approvals to it.
-    Approved,
+    ApprovalsAdded,
     /// The record was already pending, and this copy added nothing.
-    Known,
+    AlreadyPending,
     /// The record is that of the epoch in force, so it was not inserted.
     InForce,
 }
 
 /// Why a planned record is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotKept {
+pub enum PlannedRecordRefusal {
     /// The record is too large for a block. It would take this many bytes there.
     #[error("a record of {0} bytes, at most {MAX_RECORD_BYTES} allowed")]
-    Size(usize),
+    TooLarge(usize),
     /// The record is not signed by the authority.
     #[error("the record is not signed by the authority of this chain")]
-    Signature,
+    BadSignature,
     /// No block on top of this node's chain may carry the record.
     #[error("request: {0}")]
-    Void(PlannedFault),
+    Invalid(PlannedFault),
     /// The limit of pending records is reached, and this record may not evict any of them.
     #[error(
         "{MAX_PENDING_RECORDS} records are waiting for a block; the record of epoch {0} will be offered again later"
     )]
-    Full(Epoch),
+    TooManyPending(Epoch),
     /// The record is a proposal, and a later proposal is pending.
     #[error("the proposal of epoch {0} is superseded by a later one")]
     Superseded(Epoch),
 }
 
-impl NotKept {
+impl PlannedRecordRefusal {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Size(_) => "record_size",
-            Self::Signature => "record_signature",
-            Self::Void(fault) => fault.code(),
-            Self::Full(_) => "pending_full",
+            Self::TooLarge(_) => "record_size",
+            Self::BadSignature => "record_signature",
+            Self::Invalid(fault) => fault.code(),
+            Self::TooManyPending(_) => "pending_full",
             Self::Superseded(_) => "params_superseded",
         }
     }
@@ -102,28 +102,28 @@ impl NotKept {
     /// Returns whether a peer that gossiped the record is at fault. The other refusals depend on
     /// this node's state, which a correct peer need not share.
     pub fn is_peer_fault(&self) -> bool {
-        matches!(self, Self::Size(_) | Self::Signature)
+        matches!(self, Self::TooLarge(_) | Self::BadSignature)
     }
 }
 
 /// Why a record is no longer pending.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Dropped {
+pub(crate) enum RecordDropReason {
     /// The record's epoch is in force.
     #[error("it is in force")]
     InForce,
     /// No block above the head may carry the record.
     #[error("request: {0}")]
-    Void(PlannedFault),
+    Invalid(PlannedFault),
 }
 
 /// A planned record that waits for a block.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingRecord {
     /// The record, with all valid approvals that this node has received for it.
     pub(crate) signed: Arc<SignedRecord>,
     /// When this node first received the record. The change delay runs from this time.
-    pub(crate) since: Now,
+    pub(crate) received_at: Now,
 }
 
 /// Returns the sort key that decides which record is the later one: the generation of the signing
@@ -137,7 +137,8 @@ fn rank(signed: &SignedRecord) -> (u64, Epoch) {
 /// Returns whether both records are proposals with the same predecessor, and `later` outranks
 /// `earlier`.
 fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedRecord) -> bool {
-    let is_proposal = |signed: &SignedRecord| Motion::of(validators, &signed.record).is_some();
+    let is_proposal =
+        |signed: &SignedRecord| ProposedChange::of(validators, &signed.record).is_some();
 
     rank(later) > rank(earlier)
         && later.record.succeeds == earlier.record.succeeds
@@ -150,31 +151,31 @@ fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedR
 #[derive(Debug, Default)]
 pub(crate) struct PendingRecords {
     /// Sorted by record number, in ascending order.
-    waiting: Vec<Waiting>,
+    records: Vec<PendingRecord>,
 }
 
 impl PendingRecords {
     /// Returns the pending records, in ascending order of their numbers.
-    pub(crate) fn all(&self) -> &[Waiting] {
-        &self.waiting
+    pub(crate) fn all(&self) -> &[PendingRecord] {
+        &self.records
     }
 
     /// Returns the pending record with the highest number.
     pub(crate) fn newest(&self) -> Option<&SignedRecord> {
-        self.waiting.last().map(|pending| &*pending.signed)
+        self.records.last().map(|pending| &*pending.signed)
     }
 
     /// Returns when this node first received the record, if it is pending.
-    pub(crate) fn known_since(&self, signed: &SignedRecord) -> Option<Now> {
-        self.waiting
+    pub(crate) fn received_at(&self, signed: &SignedRecord) -> Option<Now> {
+        self.records
             .iter()
             .find(|pending| pending.signed.record == signed.record)
-            .map(|pending| pending.since)
+            .map(|pending| pending.received_at)
     }
 
     /// Returns whether the record is a proposal, and a later proposal is pending.
-    pub(crate) fn supersedes(&self, validators: &ValidatorSet, signed: &SignedRecord) -> bool {
-        self.waiting
+    pub(crate) fn is_superseded(&self, validators: &ValidatorSet, signed: &SignedRecord) -> bool {
+        self.records
             .iter()
             .any(|pending| supersedes(validators, &pending.signed, signed))
     }
@@ -183,31 +184,31 @@ impl PendingRecords {
     /// already pending, only merges its approvals.
     ///
     /// At the limit of pending records, `would_vote_for` decides which one may be evicted.
-    pub(crate) fn offer(
+    pub(crate) fn insert(
         &mut self,
-        context: &Standing<'_>,
+        context: &RecordCheckContext<'_>,
         signed: &SignedRecord,
         now: Now,
-        would_vote_for: impl Fn(&Waiting) -> bool,
-    ) -> Result<Kept, NotKept> {
+        would_vote_for: impl Fn(&PendingRecord) -> bool,
+    ) -> Result<RecordInsertion, PlannedRecordRefusal> {
         // In a block the record is an EIP-7685 request, which has one more byte for its type.
         let size_bytes = signed.size();
         if size_bytes >= MAX_RECORD_BYTES {
-            return Err(NotKept::Size(size_bytes + 1));
+            return Err(PlannedRecordRefusal::TooLarge(size_bytes + 1));
         }
 
         // Compare whole records, not numbers. Two records with one number may both be pending, or a
         // thief of the authority's key could block the registry's record by using its number first.
         let same_record = self
-            .waiting
+            .records
             .iter_mut()
             .find(|pending| pending.signed.record == signed.record);
         if let Some(pending) = same_record {
             let gained_approvals = context.merge_approvals(&mut pending.signed, &signed.approvals);
             return Ok(if gained_approvals {
-                Kept::Approved
+                RecordInsertion::ApprovalsAdded
             } else {
-                Kept::Known
+                RecordInsertion::AlreadyPending
             });
         }
 
@@ -216,18 +217,18 @@ impl PendingRecords {
         // succeed the epoch in force, and is refused below without blame.
         let can_judge_signer = !signed.may_have_other_owners(context.validators);
         if can_judge_signer && !context.is_signed_by_authority(signed) {
-            return Err(NotKept::Signature);
+            return Err(PlannedRecordRefusal::BadSignature);
         }
 
         if signed.record.hash(context.chain) == context.validators.record_hash() {
-            return Ok(Kept::InForce);
+            return Ok(RecordInsertion::InForce);
         }
 
         context
             .check_block_may_carry(signed)
-            .map_err(NotKept::Void)?;
+            .map_err(PlannedRecordRefusal::Invalid)?;
         check_succession(context.chain, context.validators, &signed.record)
-            .map_err(|fault| NotKept::Void(fault.into()))?;
+            .map_err(|fault| PlannedRecordRefusal::Invalid(fault.into()))?;
 
         // The authority's signature covers neither approvals nor acknowledgements, so anybody can
         // add some. Keep only the approvals that verify.
@@ -237,73 +238,77 @@ impl PendingRecords {
             ..signed.clone()
         });
         context.merge_approvals(&mut verified_copy, &signed.approvals);
-        let new_record = Waiting {
+        let new_record = PendingRecord {
             signed: verified_copy,
-            since: now,
+            received_at: now,
         };
 
         // Only the latest proposal stays pending, so that an operator can correct or withdraw a
         // proposal before it takes force.
-        if self.supersedes(context.validators, signed) {
-            return Err(NotKept::Superseded(signed.record.number));
+        if self.is_superseded(context.validators, signed) {
+            return Err(PlannedRecordRefusal::Superseded(signed.record.number));
         }
-        self.waiting
+        self.records
             .retain(|pending| !supersedes(context.validators, signed, &pending.signed));
 
         self.make_room_for(&new_record, would_vote_for)?;
-        self.waiting.push(new_record);
-        self.waiting
+        self.records.push(new_record);
+        self.records
             .sort_by_key(|pending| pending.signed.record.number);
-        Ok(Kept::New)
+        Ok(RecordInsertion::Inserted)
     }
 
     /// Evicts a record if the limit of pending records is reached, or refuses the new record.
     fn make_room_for(
         &mut self,
-        new_record: &Waiting,
-        would_vote_for: impl Fn(&Waiting) -> bool,
-    ) -> Result<(), NotKept> {
+        new_record: &PendingRecord,
+        would_vote_for: impl Fn(&PendingRecord) -> bool,
+    ) -> Result<(), PlannedRecordRefusal> {
         sim_assert!(
-            self.waiting.len() <= MAX_PENDING_RECORDS,
+            self.records.len() <= MAX_PENDING_RECORDS,
             "evicting one pending record is enough to make room"
         );
 
-        if self.waiting.len() < MAX_PENDING_RECORDS {
+        if self.records.len() < MAX_PENDING_RECORDS {
             return Ok(());
         }
 
         // Never evict a record that this node would vote for. Otherwise a flood of records signed
         // with a stolen key could displace the replacement of a failed validator.
         let lowest_evictable = self
-            .waiting
+            .records
             .iter()
             .enumerate()
             .filter(|(_, pending)| !would_vote_for(pending))
             .min_by_key(|(_, pending)| rank(&pending.signed));
         let Some((index, evictable)) = lowest_evictable else {
-            return Err(NotKept::Full(new_record.signed.record.number));
+            return Err(PlannedRecordRefusal::TooManyPending(
+                new_record.signed.record.number,
+            ));
         };
 
         let prefers_new_record =
             would_vote_for(new_record) || rank(&new_record.signed) > rank(&evictable.signed);
         if !prefers_new_record {
-            return Err(NotKept::Full(new_record.signed.record.number));
+            return Err(PlannedRecordRefusal::TooManyPending(
+                new_record.signed.record.number,
+            ));
         }
 
-        self.waiting.remove(index);
+        self.records.remove(index);
         Ok(())
     }
 
     /// Adds approvals to the first pending record that `is_target` selects. Returns that record if
     /// it gained any.
-    pub(crate) fn approve(
+    pub(crate) fn add_approvals(
         &mut self,
-        context: &Standing<'_>,
+        context: &RecordCheckContext<'_>,
         is_target: impl Fn(&SignedRecord) -> bool,
         approvals: &[Approval],
     ) -> Option<Arc<SignedRecord>> {
         let target = self
-            .waiting
+            .records
             .iter_mut()
             .find(|pending| is_target(&pending.signed))?;
 
@@ -313,19 +318,22 @@ impl PendingRecords {
 
     /// Drops the records that no block above the new head may carry, for example because they have
     /// expired or another epoch is in force. Returns the epoch of each, with the reason.
-    pub(crate) fn on_head(&mut self, context: &Standing<'_>) -> Vec<(Epoch, Dropped)> {
+    pub(crate) fn drop_obsolete(
+        &mut self,
+        context: &RecordCheckContext<'_>,
+    ) -> Vec<(Epoch, RecordDropReason)> {
         let mut dropped = Vec::new();
 
-        self.waiting.retain(|pending| {
+        self.records.retain(|pending| {
             let Err(fault) = context.check_block_may_carry(&pending.signed) else {
                 return true;
             };
 
             let epoch = pending.signed.record.number;
             let reason = if epoch == context.validators.epoch() {
-                Dropped::InForce
+                RecordDropReason::InForce
             } else {
-                Dropped::Void(fault)
+                RecordDropReason::Invalid(fault)
             };
             dropped.push((epoch, reason));
             false
@@ -335,7 +343,7 @@ impl PendingRecords {
     }
 }
 
-impl Standing<'_> {
+impl RecordCheckContext<'_> {
     fn is_signed_by_authority(&self, signed: &SignedRecord) -> bool {
         self.authorities
             .signer(self.chain, self.validators.ownership(), signed)
@@ -358,21 +366,23 @@ impl Standing<'_> {
 
     /// Checks that the next block may carry the record.
     fn check_block_may_carry(&self, signed: &SignedRecord) -> Result<(), PlannedFault> {
-        check_proposed(
+        check_pending_record(
             self.chain,
             self.authorities,
             self.validators,
-            self.height,
+            self.next_height,
             signed,
         )?;
 
         // Also try to apply a change of forks or parameters. If an invalid change stayed pending, a
         // proposer could choose it over the records that a block may carry.
         if let RecordKind::Fork(change) = signed.record.kind {
-            self.forks.with(change, self.height, self.genesis_fork)?;
+            self.forks
+                .with_change(change, self.next_height, self.genesis_fork)?;
         }
         if let Some(change) = signed.record.kind.params() {
-            self.params.with(change, self.height, self.fixed_params)?;
+            self.params
+                .with_change(change, self.next_height, self.fixed_params)?;
         }
         Ok(())
     }

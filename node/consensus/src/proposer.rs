@@ -24,38 +24,38 @@ use crate::mutant;
 
 /// The chain's parameters that say how long a validator leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct LeaderTerms {
     /// The height of the genesis block, from which terms are counted.
     pub origin: Origin,
     /// Length of a term, in blocks.
-    pub blocks: u64,
+    pub term_blocks: u64,
     /// Number of blocks into a term from which a leader may name its successor; `None` if the chain
     /// does not allow successors.
-    pub min_blocks: Option<u64>,
+    pub min_term_blocks: Option<u64>,
 }
 
-impl From<&GenesisDocument> for Terms {
+impl From<&GenesisDocument> for LeaderTerms {
     fn from(genesis: &GenesisDocument) -> Self {
         Self {
             origin: genesis.origin(),
-            blocks: genesis.axolotl().leader_term_blocks,
-            min_blocks: genesis.axolotl().min_term_blocks,
+            term_blocks: genesis.axolotl().leader_term_blocks,
+            min_term_blocks: genesis.axolotl().min_term_blocks,
         }
     }
 }
 
-impl Terms {
+impl LeaderTerms {
     /// Returns the number of the term that contains a height, and the height's offset in that term.
     fn term_and_offset(self, height: Height) -> (u64, u64) {
-        let term_length = self.blocks.max(1);
+        let term_length = self.term_blocks.max(1);
         let since_origin = self.origin.blocks_up_to(height);
         (since_origin / term_length, since_origin % term_length)
     }
 
     /// Returns whether the block below this height may name the leader of this height.
-    pub(crate) fn allow_successor(self, height: Height) -> bool {
+    pub(crate) fn allows_successor(self, height: Height) -> bool {
         let (_, offset) = self.term_and_offset(height);
-        self.min_blocks
+        self.min_term_blocks
             .is_some_and(|min_offset| offset >= min_offset.max(1))
     }
 }
@@ -70,7 +70,7 @@ pub fn proposer_order(
     last_builder: Option<&PublicKey>,
     successor: Option<KeyPrefix>,
     previous_validators: Option<&ValidatorSet>,
-    terms: Terms,
+    terms: LeaderTerms,
 ) -> Vec<PublicKey> {
     let mut order: Vec<PublicKey> = validators
         .members()
@@ -97,10 +97,10 @@ fn designated_leader(
     height: Height,
     validator_keys: &[PublicKey],
     successor: Option<KeyPrefix>,
-    terms: Terms,
+    terms: LeaderTerms,
 ) -> Option<usize> {
     // Both rules apply only on chains that allow successors.
-    terms.min_blocks?;
+    terms.min_term_blocks?;
 
     let (term, offset) = terms.term_and_offset(height);
     let is_start_of_term = offset == 0;
@@ -109,7 +109,7 @@ fn designated_leader(
         return usize::try_from(term % validator_count).ok();
     }
 
-    if !terms.allow_successor(height) {
+    if !terms.allows_successor(height) {
         return None;
     }
     let successor = successor?;
@@ -125,7 +125,7 @@ fn leader_from_last_builder(
     validators: &ValidatorSet,
     last_builder: &PublicKey,
     previous_validators: Option<&ValidatorSet>,
-    terms: Terms,
+    terms: LeaderTerms,
 ) -> usize {
     if let Some(builder_index) = validators.position(last_builder) {
         let (_, offset) = terms.term_and_offset(height);
@@ -204,13 +204,13 @@ mod tests {
                 Height(*height),
                 &set(1, members),
                 builder.map(|b| key(b).public()).as_ref(),
-                // Without `min_blocks` nobody names a successor.
+                // Without `min_term_blocks` nobody names a successor.
                 Some(key(members[0]).public().prefix()),
                 previous.as_ref(),
-                Terms {
+                LeaderTerms {
                     origin: Origin::ZERO,
-                    blocks: *term,
-                    min_blocks: None,
+                    term_blocks: *term,
+                    min_term_blocks: None,
                 },
             );
             let expected: Vec<_> = expected.iter().map(|k| key(*k).public()).collect();
@@ -222,10 +222,10 @@ mod tests {
     fn leader_terms_are_counted_from_the_height_of_the_genesis() {
         let (validators, builder) = (set(0, &[1, 2, 3, 4]), key(1).public());
         for start in [7, (5 << 32) + 3] {
-            let terms = Terms {
+            let terms = LeaderTerms {
                 origin: Origin::at(Height(start)),
-                blocks: 10,
-                min_blocks: Some(3),
+                term_blocks: 10,
+                min_term_blocks: Some(3),
             };
             for (blocks, leader) in [(3, 1), (7, 1), (10, 2), (20, 3)] {
                 let height = Height(start + blocks);
@@ -237,10 +237,10 @@ mod tests {
 
     #[test]
     fn a_named_successor_leads_only_after_the_minimum_blocks_of_a_term() {
-        let terms = Terms {
+        let terms = LeaderTerms {
             origin: Origin::ZERO,
-            blocks: 10,
-            min_blocks: Some(3),
+            term_blocks: 10,
+            min_term_blocks: Some(3),
         };
         // (height, builder, named) -> leader
         let table = [

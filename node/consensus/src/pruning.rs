@@ -35,7 +35,9 @@ pub fn prunable_below(
     // Every named copy must be connected, and must hold the chain from its first block.
     let heads_of_copies: Vec<Height> = peer_blocks
         .iter()
-        .filter(|(peer, blocks)| named_copies.contains(peer) && origin.holds_all(*blocks.start()))
+        .filter(|(peer, blocks)| {
+            named_copies.contains(peer) && origin.is_history_complete(*blocks.start())
+        })
         .map(|(_, blocks)| *blocks.end())
         .collect();
     let required_copies = named_copies.len().max(MIN_FULL_COPIES);

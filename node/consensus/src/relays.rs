@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Limit on the remembered keys: enough for both votes of 128 validators in sixteen rounds.
-const MAX_PLACES: usize = 4_096;
+const MAX_STATEMENT_KEYS: usize = 4_096;
 /// Limit on the different blocks that are relayed under one key. The second block proves that the
 /// author equivocates, and further ones prove nothing new.
 const MAX_BLOCKS_PER_KEY: usize = 2;
@@ -65,25 +65,25 @@ impl StatementKey {
 
 /// Remembers which statements were relayed recently, to limit the rate of their copies.
 #[derive(Debug)]
-pub struct Relays {
+pub struct RelayLimiter {
     interval: Duration,
     /// For each key, the blocks that its statements support, and when each was last relayed.
-    places: BTreeMap<StatementKey, Vec<(Option<Hash>, Now)>>,
+    relayed_statements: BTreeMap<StatementKey, Vec<(Option<Hash>, Now)>>,
 }
 
-impl Relays {
+impl RelayLimiter {
     /// Creates a limiter that relays each statement once per `interval`. The interval must be
     /// shorter than that at which authors repeat statements, or repetitions would be dropped.
     pub fn new(interval: Duration) -> Self {
         Self {
             interval,
-            places: BTreeMap::new(),
+            relayed_statements: BTreeMap::new(),
         }
     }
 
     /// Returns whether an admitted message is to be relayed, and if so records it as relayed.
     /// Forgets the statements of heights below `current_height`.
-    pub fn is_due(&mut self, now: Now, current_height: Height, message: &Message) -> bool {
+    pub fn should_relay(&mut self, now: Now, current_height: Height, message: &Message) -> bool {
         self.forget_below(current_height);
 
         let key = StatementKey::of(message);
@@ -92,7 +92,7 @@ impl Relays {
         }
 
         let block = supported_block(message);
-        let relayed_blocks = self.places.entry(key).or_default();
+        let relayed_blocks = self.relayed_statements.entry(key).or_default();
 
         // A copy of a known statement is relayed again only after the interval.
         let earlier_relay = relayed_blocks
@@ -116,28 +116,30 @@ impl Relays {
     fn forget_below(&mut self, height: Height) {
         let first_to_keep = StatementKey::first_of_height(height);
         let has_older_keys = self
-            .places
+            .relayed_statements
             .first_key_value()
             .is_some_and(|(oldest, _)| *oldest < first_to_keep);
         if has_older_keys {
-            self.places = self.places.split_off(&first_to_keep);
+            self.relayed_statements = self.relayed_statements.split_off(&first_to_keep);
         }
     }
 
     /// Evicts another key if that is necessary to store `key`. Returns whether `key` can be stored.
     fn make_room_for(&mut self, key: &StatementKey) -> bool {
-        if self.places.len() < MAX_PLACES || self.places.contains_key(key) {
+        if self.relayed_statements.len() < MAX_STATEMENT_KEYS
+            || self.relayed_statements.contains_key(key)
+        {
             return true;
         }
 
         // Give up the key that is farthest ahead, which may be the new one. Otherwise a flood of
         // votes for later rounds could displace those of the round that decides the height.
         let has_key_farther_ahead = self
-            .places
+            .relayed_statements
             .last_key_value()
             .is_some_and(|(farthest, _)| farthest > key);
         if has_key_farther_ahead {
-            self.places.pop_last();
+            self.relayed_statements.pop_last();
         }
         has_key_farther_ahead
     }
@@ -182,12 +184,13 @@ mod tests {
 
     #[test]
     fn copies_of_a_vote_are_relayed_once_in_an_interval() {
-        let mut relays = Relays::new(INTERVAL);
+        let mut relays = RelayLimiter::new(INTERVAL);
         let mut relayed = 0;
         // A thousand copies in a second.
         for ms in 0..1_000 {
             let now = Duration::from_millis(ms);
-            relayed += usize::from(relays.is_due(now, Height(5), &vote(1, 5, 0, Some(1), ms)));
+            relayed +=
+                usize::from(relays.should_relay(now, Height(5), &vote(1, 5, 0, Some(1), ms)));
         }
         assert_eq!(relayed, 3, "at 0, 350 and 700 ms");
         let now = Duration::from_secs(1);
@@ -197,18 +200,21 @@ mod tests {
             vote(1, 6, 0, Some(1), 0),
             vote(1, 5, 0, None, 0),
         ] {
-            assert!(relays.is_due(now, Height(5), &other), "{other:?} is new");
+            assert!(
+                relays.should_relay(now, Height(5), &other),
+                "{other:?} is new"
+            );
         }
         let third = vote(1, 5, 0, Some(3), 0);
         assert!(
-            !relays.is_due(now, Height(5), &third),
+            !relays.should_relay(now, Height(5), &third),
             "two contradict each other already"
         );
     }
 
     #[test]
     fn each_kind_of_round_certificate_is_rate_limited_separately() {
-        let mut relays = Relays::new(INTERVAL);
+        let mut relays = RelayLimiter::new(INTERVAL);
         let certificate = |kind| Message {
             copy: 0,
             payload: Payload::Round(RoundCertificate {
@@ -219,24 +225,28 @@ mod tests {
                 signatures: Vec::new(),
             }),
         };
-        let mut due = |kind| relays.is_due(Duration::ZERO, Height(5), &certificate(kind));
+        let mut due = |kind| relays.should_relay(Duration::ZERO, Height(5), &certificate(kind));
         assert!(due(RoundCertificateKind::Skip) && due(RoundCertificateKind::Precommit));
         assert!(!due(RoundCertificateKind::Skip));
     }
 
     #[test]
     fn a_full_relay_table_evicts_the_highest_rounds_in_favour_of_the_current_one() {
-        let mut relays = Relays::new(INTERVAL);
+        let mut relays = RelayLimiter::new(INTERVAL);
         let now = Duration::ZERO;
-        let rounds = u32::try_from(MAX_PLACES).unwrap() + 100;
+        let rounds = u32::try_from(MAX_STATEMENT_KEYS).unwrap() + 100;
         for round in 1..=rounds {
-            relays.is_due(now, Height(5), &vote(1, 5, round, None, 0));
+            relays.should_relay(now, Height(5), &vote(1, 5, round, None, 0));
         }
-        assert_eq!(relays.places.len(), MAX_PLACES);
-        assert!(!relays.is_due(now, Height(5), &vote(1, 5, rounds + 1, None, 0)));
-        assert!(relays.is_due(now, Height(5), &vote(2, 5, 0, None, 0)));
-        assert_eq!(relays.places.len(), MAX_PLACES);
-        assert!(relays.is_due(now, Height(6), &vote(1, 6, 0, None, 0)));
-        assert_eq!(relays.places.len(), 1, "lower heights are forgotten");
+        assert_eq!(relays.relayed_statements.len(), MAX_STATEMENT_KEYS);
+        assert!(!relays.should_relay(now, Height(5), &vote(1, 5, rounds + 1, None, 0)));
+        assert!(relays.should_relay(now, Height(5), &vote(2, 5, 0, None, 0)));
+        assert_eq!(relays.relayed_statements.len(), MAX_STATEMENT_KEYS);
+        assert!(relays.should_relay(now, Height(6), &vote(1, 6, 0, None, 0)));
+        assert_eq!(
+            relays.relayed_statements.len(),
+            1,
+            "lower heights are forgotten"
+        );
     }
 }

@@ -21,7 +21,7 @@ use axolotl_common::{
 use bytes::Bytes;
 
 use crate::{
-    amnesia::{Amnesia, LogEnd, LossSign, LostVotes},
+    amnesia::{Amnesia, LogEnd, LossEvidence, LostVotes},
     input::HeightStart,
     log_record::{LogEntry, LogRecord},
     message::SignedVote,
@@ -30,20 +30,20 @@ use crate::{
 
 /// What a node that has just started must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Resume {
+pub enum StartupAction {
     /// No block is missing: replay the consensus log, and start consensus.
-    Consensus,
+    StartConsensus,
     /// Store this lost block, then decide again.
-    Store {
+    StoreBlock {
         /// The proof that the block is final.
         proof: BlockProof,
         /// The encoded block.
         bytes: Bytes,
     },
     /// Put this stored epoch record back into force, then decide again.
-    Activate(Box<SignedRecord>),
+    ActivateRecord(Box<SignedRecord>),
     /// Wait until sync has fetched the next block, then decide again.
-    Fetch,
+    AwaitSync,
 }
 
 /// What a node finds on its disk at startup, apart from its chain.
@@ -54,33 +54,33 @@ pub struct DiskEvidence {
     /// The ID of the node's volume.
     pub volume: VolumeId,
     /// The readable records of the consensus log, at least from the head's height on.
-    pub records: Vec<LogRecord>,
+    pub log_records: Vec<LogRecord>,
     /// For each unreadable part of the consensus log, the number of readable records before it.
-    pub holes: Vec<usize>,
+    pub log_holes: Vec<usize>,
     /// The highest block that the node once had, according to its block log or a checkpoint.
-    pub reached: Height,
+    pub highest_block_ever_held: Height,
     /// The recovery, forced and restart records that the node had put into force, at least from the
     /// head's height on.
-    pub epochs: Vec<SignedRecord>,
+    pub epoch_records: Vec<SignedRecord>,
     /// The losses that an earlier run has stored.
-    pub amnesia: Amnesia,
+    pub stored_amnesia: Amnesia,
 }
 
 /// The decision at startup. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Startup {
+pub struct StartupDecision {
     /// What the node must do next.
-    pub resume: Resume,
+    pub action: StartupAction,
     /// The highest block that the node is known to have had.
-    pub reached: Height,
+    pub highest_block_ever_held: Height,
     /// How far the node's own votes reach in its consensus log.
-    pub end: LogEnd,
+    pub log_end: LogEnd,
     /// What the consensus log has lost. This is final only if the action is
-    /// [`Resume::Consensus`].
+    /// [`StartupAction::StartConsensus`].
     pub amnesia: Amnesia,
 }
 
-impl Startup {
+impl StartupDecision {
     /// Decides how a node continues when `next` describes the height above its chain's head.
     ///
     /// `certificates` come from outside and need not be trusted. Only this node's own precommits in
@@ -96,7 +96,7 @@ impl Startup {
 
         // The node logs at a position only after it has stored the block below. So every position
         // below the highest logged one is decided, even if the chain has lost its block.
-        let first_undecided = highest_logged_position(&disk.records)
+        let first_undecided = highest_logged_position(&disk.log_records)
             .map_or(next_position, |logged| logged.max(next_position));
         let (_, first_undecided_height) = first_undecided;
         let last_decided_height = Height(first_undecided_height.0.saturating_sub(1));
@@ -108,8 +108,8 @@ impl Startup {
             .filter(|own| own.vote.epoch >= epoch)
             .max_by_key(|own| own.vote.position());
         let log_end = LogEnd {
-            base: (next.height, epoch),
-            own: highest_own_vote,
+            complete_from: (next.height, epoch),
+            highest_own_vote,
         };
 
         // A loss can be known from an earlier run, from damage to the log, or from a certificate
@@ -127,20 +127,20 @@ impl Startup {
             .filter(|vote| {
                 log_end.lacks(vote) && vote.verify(chain) && !mutant!(CertificateIgnored)
             })
-            .map(|vote| LostVotes::of(&vote));
+            .map(|vote| LostVotes::proved_by(&vote));
         let lost_votes = stored_loss
             .into_iter()
             .chain(loss_by_damage)
             .chain(losses_in_certificates)
-            .reduce(LostVotes::and);
+            .reduce(LostVotes::merge);
 
         Self {
-            resume: action,
-            reached: disk.reached.max(last_decided_height),
-            end: log_end,
+            action,
+            highest_block_ever_held: disk.highest_block_ever_held.max(last_decided_height),
+            log_end,
             amnesia: Amnesia {
                 votes: lost_votes,
-                seal: disk.amnesia.seal,
+                seal: disk.stored_amnesia.seal,
             },
         }
     }
@@ -153,56 +153,59 @@ fn next_action(
     next: &HeightStart,
     disk: &DiskEvidence,
     first_undecided: (Epoch, Height),
-) -> Resume {
+) -> StartupAction {
     if mutant!(ResumedBelowLog) {
-        return Resume::Consensus;
+        return StartupAction::StartConsensus;
     }
     if mutant!(SignedBelowLog) {
-        return Resume::Consensus;
+        return StartupAction::StartConsensus;
     }
 
     // A stored record that takes effect at the head comes before any block, because the next block
     // belongs to that record's epoch.
-    let record_at_head = disk.epochs.iter().find(|signed| {
+    let record_at_head = disk.epoch_records.iter().find(|signed| {
         signed.record.succeeds == next.validators.record_hash()
             && signed.record.base_height.next() == next.height
             && !mutant!(StoredRecordIgnored)
     });
     if let Some(signed) = record_at_head {
-        return Resume::Activate(Box::new(signed.clone()));
+        return StartupAction::ActivateRecord(Box::new(signed.clone()));
     }
 
     let logged_block = proven_block(
         chain,
         &next.validators,
         next.height,
-        &disk.records,
-        &disk.epochs,
+        &disk.log_records,
+        &disk.epoch_records,
     );
     if let Some((proof, bytes)) = logged_block {
-        return Resume::Store { proof, bytes };
+        return StartupAction::StoreBlock { proof, bytes };
     }
 
     let is_log_ahead_of_chain = first_undecided > (next.validators.epoch(), next.height);
-    let once_had_next_block = disk.reached >= next.height && !mutant!(CheckpointIgnored);
+    let once_had_next_block =
+        disk.highest_block_ever_held >= next.height && !mutant!(CheckpointIgnored);
     if is_log_ahead_of_chain || once_had_next_block {
-        Resume::Fetch
+        StartupAction::AwaitSync
     } else {
-        Resume::Consensus
+        StartupAction::StartConsensus
     }
 }
 
 impl DiskEvidence {
     fn own_votes(&self) -> impl Iterator<Item = SignedVote> {
-        self.records.iter().filter_map(|record| match record.entry {
-            LogEntry::Vote(signed) if signed.vote.validator == self.key => Some(signed),
-            _ => None,
-        })
+        self.log_records
+            .iter()
+            .filter_map(|record| match record.entry {
+                LogEntry::Vote(signed) if signed.vote.validator == self.key => Some(signed),
+                _ => None,
+            })
     }
 
     /// Returns the loss of votes that an earlier run has stored, unless it is out of date.
     fn stored_loss(&self) -> Option<LostVotes> {
-        let loss = self.amnesia.votes?;
+        let loss = self.stored_amnesia.votes?;
 
         // An earlier release votes without clearing the stored loss. If the log has a vote above
         // the loss, such a release has run since, and the loss no longer applies.
@@ -214,7 +217,11 @@ impl DiskEvidence {
     }
 
     /// Returns evidence in the log itself that it may lack this node's votes at `first_undecided`.
-    fn log_damage(&self, next: &HeightStart, first_undecided: (Epoch, Height)) -> Option<LossSign> {
+    fn log_damage(
+        &self,
+        next: &HeightStart,
+        first_undecided: (Epoch, Height),
+    ) -> Option<LossEvidence> {
         // Only a validator on the volume that its epoch names can have voted.
         let member = next.validators.member(&self.key)?;
         if member.volume_id != self.volume {
@@ -222,11 +229,11 @@ impl DiskEvidence {
         }
 
         let has_harmful_hole = self
-            .holes
+            .log_holes
             .iter()
             .any(|hole| self.hole_may_reach(*hole, first_undecided) || mutant!(EveryHoleMatters));
         if has_harmful_hole && !mutant!(HoleIgnored) {
-            return Some(LossSign::Hole);
+            return Some(LossEvidence::Hole);
         }
 
         // A vote is logged before it is sent. So if the head's certificate has a precommit of this
@@ -234,13 +241,13 @@ impl DiskEvidence {
         let head_certificate = next.last_certificate.as_ref()?;
         let precommit = head_certificate.precommit_of(&self.key)?.vote;
         let continues_above_head =
-            highest_logged_position(&self.records) > Some((precommit.epoch, precommit.height));
+            highest_logged_position(&self.log_records) > Some((precommit.epoch, precommit.height));
         let reaches_precommit = continues_above_head
             || self
                 .own_votes()
                 .any(|own| own.vote.position() >= precommit.position());
 
-        (!reaches_precommit && !mutant!(ShortLogIgnored)).then_some(LossSign::ShortLog)
+        (!reaches_precommit && !mutant!(ShortLogIgnored)).then_some(LossEvidence::ShortLog)
     }
 
     /// Returns whether the hole after this many readable records may have held a record at or above
@@ -249,7 +256,7 @@ impl DiskEvidence {
         // Positions never decrease along the log, so the record after a hole bounds what the hole
         // held. Seals are skipped, because a seal names the sealed epoch, not the current one.
         let record_after_hole = self
-            .records
+            .log_records
             .iter()
             .skip(records_before_hole)
             .find(|record| record.entry != LogEntry::Seal);

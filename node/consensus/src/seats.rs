@@ -51,14 +51,14 @@ use axolotl_common::{
     Authorities, Authority, ChainRef, Decision, Fork, Member, NodeId, ParamsChange, PublicKey,
     SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
-    membership::{MovedSeats, RecordKind, leaves_room},
-    owners::{OwnerFault, Tenure, check_consent, deciders},
+    membership::{MovedSeats, RecordKind, leaves_room_for_recovery},
+    owners::{OwnerFault, Tenure, check_consent, deciding_owners},
     params::{FixedParams, ParamsFault},
     registry_api::NO_LIVE_QUORUM,
-    short_form::Form,
+    short_form::SignatureForm,
 };
 
-pub(crate) use self::outlook::Outlook;
+pub(crate) use self::outlook::SeatOutlook;
 use crate::mutant;
 
 /// The genesis's rules for planned records, and the newest fork that this release supports.
@@ -98,17 +98,19 @@ pub enum SeatFault {
     #[error("it carries more signatures than there are signers")]
     Padded,
     /// The authority that signed the record has been replaced by a later appointment.
-    #[error("its authority has generation {generation}, which generation {obeyed} has replaced")]
-    Replaced {
+    #[error(
+        "its authority has generation {generation}, which generation {obeyed_generation} has replaced"
+    )]
+    AuthorityReplaced {
         /// The generation of the authority that signed the record.
         generation: u64,
         /// The generation of the authority that this node obeys.
-        obeyed: u64,
+        obeyed_generation: u64,
     },
     /// The record is signed in the short form before the chain has adopted that form. Nodes of an
     /// earlier release could not verify the block, and would stop at it.
     #[error("it is signed in the short form, which the chain has not adopted")]
-    ShortForm,
+    ShortFormNotAdopted,
     /// The record activates a fork that this release does not support.
     #[error("it activates {fork}, and this release supports forks up to {newest}")]
     UnknownFork {
@@ -119,41 +121,43 @@ pub enum SeatFault {
     },
     /// A node that would gain a seat has not accepted it.
     #[error("{0} has not agreed to join the validator set")]
-    NotAccepted(NodeId),
+    SeatNotAccepted(NodeId),
     /// Too few owners have approved the record.
     #[error(transparent)]
-    Owners(#[from] OwnerFault),
+    NotApprovedByOwners(#[from] OwnerFault),
     /// A later proposal, or a withdrawal of this one, is pending on this node.
     #[error("it was withdrawn or replaced")]
     Withdrawn,
     /// The record would replace administrators who have not agreed to that.
     #[error("{}", ParamsFault::NotOptedIn)]
-    NotOptedIn,
+    AdministratorsNotOptedIn,
     /// Too few of the new validators are live, so the chain would halt.
-    #[error("only {live} of its {n} validators are up and synced, and their quorum is {quorum}")]
-    NoQuorum {
+    #[error(
+        "only {live} of its {validator_count} validators are up and synced, and their quorum is {quorum}"
+    )]
+    NoLiveQuorum {
         /// How many of the new validators can be expected to vote.
         live: usize,
         /// The size of the new validator set.
-        n: usize,
+        validator_count: usize,
         /// The quorum of the new validator set.
         quorum: usize,
     },
     /// The record has the highest number that is allowed, so no recovery record could follow it.
     #[error("its number leaves no room for a recovery record")]
-    LastNumber,
+    NoNumberLeftForRecovery,
     /// The record decides who gets ether, who may transact or who owns the seats, and the holders
     /// of the offline keys have not approved it.
     #[error(
         "it changes the fee recipient, the block reward or permissions, or names the first owners, which the offline keys must approve"
     )]
-    NotApproved,
+    NotApprovedByOfflineKeys,
     /// The record must wait for the change delay, which has not passed yet. For example, it takes
     /// the seat of a validator that votes, or changes the number of validators.
-    #[error("it does more than replace unresponsive validators, so voting on it starts in {} s", .left.as_secs())]
-    Early {
+    #[error("it does more than replace unresponsive validators, so voting on it starts in {} s", .time_left.as_secs())]
+    ChangeDelayNotOver {
         /// The time until this validator votes for the change.
-        left: Duration,
+        time_left: Duration,
     },
 }
 
@@ -162,17 +166,17 @@ impl SeatFault {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Padded => "padded",
-            Self::Replaced { .. } => "authority_replaced",
-            Self::ShortForm => "short_form",
+            Self::AuthorityReplaced { .. } => "authority_replaced",
+            Self::ShortFormNotAdopted => "short_form",
             Self::UnknownFork { .. } => "unknown_fork",
-            Self::NotAccepted(_) => "seat_not_accepted",
-            Self::Owners(_) => "owners_not_approved",
+            Self::SeatNotAccepted(_) => "seat_not_accepted",
+            Self::NotApprovedByOwners(_) => "owners_not_approved",
             Self::Withdrawn => "withdrawn",
-            Self::NotOptedIn => "not_opted_in",
-            Self::NoQuorum { .. } => NO_LIVE_QUORUM,
-            Self::LastNumber => "last_number",
-            Self::NotApproved => "approval_needed",
-            Self::Early { .. } => "change_delay",
+            Self::AdministratorsNotOptedIn => "not_opted_in",
+            Self::NoLiveQuorum { .. } => NO_LIVE_QUORUM,
+            Self::NoNumberLeftForRecovery => "last_number",
+            Self::NotApprovedByOfflineKeys => "approval_needed",
+            Self::ChangeDelayNotOver { .. } => "change_delay",
         }
     }
 }
@@ -182,18 +186,18 @@ pub(crate) struct SeatView<'a> {
     pub(crate) chain: &'a ChainRef,
     pub(crate) rules: &'a SeatRules,
     /// The generation of the authority that this node obeys.
-    pub(crate) generation: u64,
+    pub(crate) obeyed_generation: u64,
     /// The validators of the next block, whose epoch the record would end.
     pub(crate) validators: &'a ValidatorSet,
     /// Returns whether another node may take a validator's seat at once, because the validator's
     /// votes have stopped arriving or it has equivocated.
     pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`Outlook::is_live`].
+    /// See [`SeatOutlook::is_live`].
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`Outlook::fixed_administrators`].
-    pub(crate) fixed_administrators: bool,
-    /// See [`Outlook::short_signatures`].
-    pub(crate) short_signatures: bool,
+    /// See [`SeatOutlook::has_fixed_administrators`].
+    pub(crate) has_fixed_administrators: bool,
+    /// See [`SeatOutlook::has_adopted_short_signatures`].
+    pub(crate) has_adopted_short_signatures: bool,
 }
 
 impl SeatView<'_> {
@@ -220,12 +224,14 @@ impl SeatView<'_> {
 
         // If the quorum is lost while the block is locked, a recovery adopts the block, and its
         // record needs a number above this one.
-        if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
-            return Err(SeatFault::LastNumber);
+        if !leaves_room_for_recovery(signed.record.number, self.validators.epoch())
+            && !mutant!(LastNumberUsed)
+        {
+            return Err(SeatFault::NoNumberLeftForRecovery);
         }
 
-        if self.fixed_administrators && replaces_administrators(signed) {
-            return Err(SeatFault::NotOptedIn);
+        if self.has_fixed_administrators && replaces_administrators(signed) {
+            return Err(SeatFault::AdministratorsNotOptedIn);
         }
 
         // A record that needs the owners' approval and has it waits for nothing else but a live
@@ -233,7 +239,7 @@ impl SeatView<'_> {
         // of the authority's key could name its own keys as the owners.
         check_consent(self.chain, self.validators, signed)?;
         let has_owners = self.validators.ownership().is_some();
-        if has_owners && deciders(self.validators, &signed.record).is_some() {
+        if has_owners && deciding_owners(self.validators, &signed.record).is_some() {
             return self.check_live_quorum(&signed.record.members);
         }
 
@@ -242,7 +248,7 @@ impl SeatView<'_> {
             && !self.has_offline_approval(signed, &decision)
             && !mutant!(WaitingApprovesParams)
         {
-            return Err(SeatFault::NotApproved);
+            return Err(SeatFault::NotApprovedByOfflineKeys);
         }
 
         let is_immediate = self.is_immediate(signed, &decision) || mutant!(ChangeDelayIgnored);
@@ -255,7 +261,7 @@ impl SeatView<'_> {
         if time_left.is_zero() || self.has_offline_approval(signed, &decision) {
             self.check_live_quorum(&signed.record.members)
         } else {
-            Err(SeatFault::Early { left: time_left })
+            Err(SeatFault::ChangeDelayNotOver { time_left })
         }
     }
 
@@ -266,21 +272,23 @@ impl SeatView<'_> {
         let signer = authorities.signer(self.chain, self.validators.ownership(), signed);
 
         let generation = signer.map_or(0, |authority| authority.generation);
-        if generation < self.generation && !mutant!(ReplacedObeyed) {
-            return Err(SeatFault::Replaced {
+        if generation < self.obeyed_generation && !mutant!(ReplacedObeyed) {
+            return Err(SeatFault::AuthorityReplaced {
                 generation,
-                obeyed: self.generation,
+                obeyed_generation: self.obeyed_generation,
             });
         }
 
         // Earlier releases cannot verify a signature in the short form. It is allowed only once the
         // chain has adopted it, and in the record that adopts it.
-        let allows_short_form = self.short_signatures || signed.record.adopts_short_form();
-        let used_short_form =
-            |authority: Authority| signed.form(self.chain, &authority.key) == Some(Form::Short);
+        let allows_short_form =
+            self.has_adopted_short_signatures || signed.record.enables_short_form();
+        let used_short_form = |authority: Authority| {
+            signed.form(self.chain, &authority.key) == Some(SignatureForm::Short)
+        };
         if !allows_short_form && signer.is_some_and(used_short_form) && !mutant!(ShortFormUnadopted)
         {
-            return Err(SeatFault::ShortForm);
+            return Err(SeatFault::ShortFormNotAdopted);
         }
 
         Ok(())
@@ -314,7 +322,7 @@ impl SeatView<'_> {
         if let Some(member) = unconfirmed
             && !mutant!(SeatNotAccepted)
         {
-            return Err(SeatFault::NotAccepted(member.node_id.clone()));
+            return Err(SeatFault::SeatNotAccepted(member.node_id.clone()));
         }
 
         Ok(())
@@ -333,14 +341,14 @@ impl SeatView<'_> {
         let params_change = signed.record.kind.params();
         let changes_money_or_permissions = params_change.is_some_and(ParamsChange::needs_approval);
 
-        self.rules.authorities.offline.is_some()
+        self.rules.authorities.offline_keys.is_some()
             && (changes_money_or_permissions || self.names_first_owners(signed))
     }
 
     /// Returns whether the chain has offline keys, and enough of their holders approve the record.
     fn has_offline_approval(&self, signed: &SignedRecord, decision: &Decision) -> bool {
         let authorities = &self.rules.authorities;
-        authorities.approve(self.chain, decision, &signed.approvals) == Some(true)
+        authorities.offline_keys_approve(self.chain, decision, &signed.approvals) == Some(true)
     }
 
     fn names_first_owners(&self, signed: &SignedRecord) -> bool {
@@ -374,8 +382,8 @@ impl SeatView<'_> {
         let mut moved_seats = MovedSeats {
             gained: members_not_in(new_members, old_members).count(),
             lost: 0,
-            approving: 0,
-            free: 0,
+            lost_with_approval: 0,
+            lost_and_replaceable: 0,
         };
 
         for leaving in members_not_in(old_members, new_members) {
@@ -387,8 +395,8 @@ impl SeatView<'_> {
                 || self.validators.is_revoked(key);
 
             moved_seats.lost += 1;
-            moved_seats.approving += usize::from(has_approved);
-            moved_seats.free += usize::from(may_be_replaced_at_once);
+            moved_seats.lost_with_approval += usize::from(has_approved);
+            moved_seats.lost_and_replaceable += usize::from(may_be_replaced_at_once);
         }
 
         moved_seats
@@ -399,7 +407,7 @@ impl SeatView<'_> {
     fn is_needless(&self, signed: &SignedRecord, decision: &Decision) -> bool {
         let record = &signed.record;
         let revokes_node = match (self.validators.ownership(), record.ownership.as_deref()) {
-            (Some(old), Some(new)) => new.revocations() > old.revocations(),
+            (Some(old), Some(new)) => new.revocation_count() > old.revocation_count(),
             _ => false,
         };
         let has_other_effect = record.kind != RecordKind::Planned
@@ -433,9 +441,9 @@ impl SeatView<'_> {
             return Ok(());
         }
 
-        Err(SeatFault::NoQuorum {
+        Err(SeatFault::NoLiveQuorum {
             live,
-            n: new_members.len(),
+            validator_count: new_members.len(),
             quorum,
         })
     }

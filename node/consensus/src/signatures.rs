@@ -3,7 +3,7 @@
 //! A *statement* is a proposal, a prevote or a precommit. Its *position* is its epoch, height,
 //! round and kind.
 //!
-//! The [`Signer`] and its [`SigningGuard`] are a second line of defence against double signing.
+//! The [`ConsensusSigner`] and its [`SigningGuard`] are a second line of defence against double signing.
 //! Whatever the consensus core asks for, the key never signs two different statements for one
 //! position, and signs nothing new at or below the highest position at which it has signed.
 
@@ -79,26 +79,29 @@ impl SigningPosition {
 #[derive(Debug, Default)]
 struct SigningGuard {
     /// The SHA-256 digest of each signed message, by round and kind.
-    rounds: BTreeMap<Round, BTreeMap<StatementKind, Hash>>,
+    digests_by_round: BTreeMap<Round, BTreeMap<StatementKind, Hash>>,
 }
 
 impl SigningGuard {
     /// Records a statement. Returns `false` if it contradicts an earlier one, or if its round is so
     /// old that the guard cannot know.
     fn admit(&mut self, round: Round, kind: StatementKind, message: &[u8]) -> bool {
-        let is_full = self.rounds.len() >= MAX_GUARDED_ROUNDS;
-        let lowest_round = self.rounds.first_key_value().map(|(round, _)| *round);
+        let is_full = self.digests_by_round.len() >= MAX_GUARDED_ROUNDS;
+        let lowest_round = self
+            .digests_by_round
+            .first_key_value()
+            .map(|(round, _)| *round);
         if is_full && lowest_round.is_some_and(|lowest| round < lowest) {
             return false;
         }
 
         // The first statement of a kind in a round stays. Only the same message is admitted again.
         let digest = Hash::sha256(message);
-        let digests_of_round = self.rounds.entry(round).or_default();
+        let digests_of_round = self.digests_by_round.entry(round).or_default();
         let first_digest = *digests_of_round.entry(kind).or_insert(digest);
 
-        if self.rounds.len() > MAX_GUARDED_ROUNDS {
-            self.rounds.pop_first();
+        if self.digests_by_round.len() > MAX_GUARDED_ROUNDS {
+            self.digests_by_round.pop_first();
         }
 
         first_digest == digest
@@ -106,51 +109,51 @@ impl SigningGuard {
 
     /// Returns the digest of the statement that this node has signed for this round and kind.
     fn signed_digest(&self, round: Round, kind: StatementKind) -> Option<&Hash> {
-        self.rounds.get(&round)?.get(&kind)
+        self.digests_by_round.get(&round)?.get(&kind)
     }
 }
 
 /// The error for a statement that would contradict one that this node has already signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("would sign a second {what} at height {height}, round {round}")]
+#[error("would sign a second {statement_name} at height {height}, round {round}")]
 pub struct Contradiction {
     /// Either "proposal" or "vote".
-    what: &'static str,
+    statement_name: &'static str,
     height: u64,
     round: Round,
 }
 
 /// This node's key, together with the record of what it has signed.
 #[derive(Debug)]
-pub(crate) struct Signer {
+pub(crate) struct ConsensusSigner {
     chain: ChainRef,
     key: KeyPair,
-    me: PublicKey,
+    own_key: PublicKey,
     guard: SigningGuard,
     /// The highest position at which this key has signed, in this process or according to the log.
-    highest: Option<SigningPosition>,
+    highest_signed: Option<SigningPosition>,
 }
 
-impl Signer {
+impl ConsensusSigner {
     pub(crate) fn new(chain: ChainRef, key: KeyPair) -> Self {
         let public_key = key.public();
         Self {
             chain,
             key,
-            me: public_key,
+            own_key: public_key,
             guard: SigningGuard::default(),
-            highest: None,
+            highest_signed: None,
         }
     }
 
     /// Returns this node's public key.
-    pub(crate) fn me(&self) -> PublicKey {
-        self.me
+    pub(crate) fn public_key(&self) -> PublicKey {
+        self.own_key
     }
 
     /// Forgets the statements of the previous height. The highest signed position is kept, so that
     /// nothing more can be signed below it.
-    pub(crate) fn next_height(&mut self) {
+    pub(crate) fn reset_for_new_height(&mut self) {
         self.guard = SigningGuard::default();
     }
 
@@ -169,7 +172,7 @@ impl Signer {
     }
 
     /// Returns whether this node remembers signing exactly this vote at the current height.
-    pub(crate) fn signed_vote(&self, vote: &Vote) -> bool {
+    pub(crate) fn has_signed_vote(&self, vote: &Vote) -> bool {
         let message = vote.sign_bytes(&self.chain);
         self.guard
             .signed_digest(vote.round, vote.kind.into())
@@ -180,10 +183,10 @@ impl Signer {
     /// The entry may be of any height.
     pub(crate) fn note_logged(&mut self, entry: &LogEntry) {
         let position = match entry {
-            LogEntry::Vote(signed) if signed.vote.validator == self.me => {
+            LogEntry::Vote(signed) if signed.vote.validator == self.own_key => {
                 SigningPosition::of_vote(&signed.vote)
             }
-            LogEntry::Proposal(signed) if signed.proposal.proposer == self.me => {
+            LogEntry::Proposal(signed) if signed.proposal.proposer == self.own_key => {
                 SigningPosition::of_proposal(&signed.proposal)
             }
             _ => return,
@@ -193,23 +196,28 @@ impl Signer {
 
     /// Refuses any new proposal in round 0 of this height, as if the key had already signed one.
     /// A damaged log may have lost such a proposal, and the amnesia check finds only lost votes.
-    pub(crate) fn forgo_first_proposal(&mut self, (epoch, height): (Epoch, Height)) {
+    pub(crate) fn forbid_round_zero_proposal(&mut self, (epoch, height): (Epoch, Height)) {
         self.raise_highest_signed(SigningPosition::of_proposal_in(epoch, height, Round(0)));
     }
 
     fn raise_highest_signed(&mut self, position: SigningPosition) {
-        self.highest = self.highest.max(Some(position));
+        self.highest_signed = self.highest_signed.max(Some(position));
     }
 
     /// Returns whether it is too late to sign a proposal for this round.
-    pub(crate) fn is_late_to_propose(&self, epoch: Epoch, height: Height, round: Round) -> bool {
+    pub(crate) fn is_too_late_to_propose(
+        &self,
+        epoch: Epoch,
+        height: Height,
+        round: Round,
+    ) -> bool {
         self.is_too_late(SigningPosition::of_proposal_in(epoch, height, round))
     }
 
     /// Returns whether the key has already reached this position, and the guard has no statement
     /// there with which to compare a new one. Signing could then contradict a forgotten statement.
     fn is_too_late(&self, position: SigningPosition) -> bool {
-        let is_above_all_signed = Some(position) > self.highest;
+        let is_above_all_signed = Some(position) > self.highest_signed;
         if is_above_all_signed || mutant!(SignedBelowLog) {
             return false;
         }
@@ -236,7 +244,7 @@ impl Signer {
                 StatementKind::Prevote | StatementKind::Precommit => "vote",
             };
             return Err(Contradiction {
-                what: statement_name,
+                statement_name,
                 height: position.height.0,
                 round: position.round,
             });
@@ -298,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_conflicting_second_vote_in_one_round_is_refused() {
-        let mut signer = Signer::new(chain(), key(1));
+        let mut signer = ConsensusSigner::new(chain(), key(1));
         let (a, b) = (Some(Hash([1; 32])), Some(Hash([2; 32])));
         let first = signer.sign_vote(vote(0, a)).unwrap();
         assert_eq!(
@@ -312,19 +320,19 @@ mod tests {
             signer.sign_vote(vote(1, b)).unwrap().is_some(),
             "another round"
         );
-        assert!(signer.signed_vote(&vote(0, a)) && !signer.signed_vote(&vote(0, b)));
-        signer.next_height();
+        assert!(signer.has_signed_vote(&vote(0, a)) && !signer.has_signed_vote(&vote(0, b)));
+        signer.reset_for_new_height();
         assert!(signer.restore_vote(&vote(0, b)));
         assert!(signer.sign_vote(vote(0, a)).is_err(), "the log said b");
     }
 
     #[test]
     fn the_guard_forgets_its_oldest_rounds_and_nothing_is_signed_for_them() {
-        let mut signer = Signer::new(chain(), key(1));
+        let mut signer = ConsensusSigner::new(chain(), key(1));
         for round in 0..2 * u32::try_from(MAX_GUARDED_ROUNDS).unwrap() {
             assert!(signer.sign_vote(vote(round, None)).unwrap().is_some());
         }
-        assert_eq!(signer.guard.rounds.len(), MAX_GUARDED_ROUNDS);
+        assert_eq!(signer.guard.digests_by_round.len(), MAX_GUARDED_ROUNDS);
         assert_eq!(
             signer.sign_vote(vote(3, None)),
             Ok(None),
@@ -334,7 +342,7 @@ mod tests {
 
     #[test]
     fn no_new_vote_is_signed_at_or_below_the_highest_logged_vote() {
-        let logged = Signer::new(chain(), key(1))
+        let logged = ConsensusSigner::new(chain(), key(1))
             .sign_vote(vote(2, None))
             .unwrap()
             .unwrap();
@@ -345,7 +353,7 @@ mod tests {
             (0, 5, 3, true),
             (1, 2, 0, true),
         ] {
-            let mut signer = Signer::new(chain(), key(1));
+            let mut signer = ConsensusSigner::new(chain(), key(1));
             signer.note_logged(&LogEntry::Vote(logged));
             let next = Vote {
                 epoch: Epoch(epoch),

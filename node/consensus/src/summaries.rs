@@ -12,16 +12,16 @@ use crate::input::BlockSummary;
 /// Reading a summary hashes every transaction of the block. The driver needs the same summary three
 /// times: when a proposal arrives, when it is processed, and before its block is executed.
 #[derive(Debug)]
-pub(crate) struct Summaries {
-    read: fn(&[u8]) -> Option<BlockSummary>,
+pub(crate) struct SummaryCache {
+    read_summary: fn(&[u8]) -> Option<BlockSummary>,
     newest: Option<(Bytes, BlockSummary)>,
 }
 
-impl Summaries {
+impl SummaryCache {
     /// Creates an empty cache that reads blocks with `read_summary`.
     pub(crate) fn new(read_summary: fn(&[u8]) -> Option<BlockSummary>) -> Self {
         Self {
-            read: read_summary,
+            read_summary,
             newest: None,
         }
     }
@@ -36,12 +36,12 @@ impl Summaries {
     }
 
     /// Returns the summary of an encoded block, or `None` if the bytes are not a block.
-    pub(crate) fn of(&mut self, block: &Bytes) -> Option<BlockSummary> {
+    pub(crate) fn get_or_read(&mut self, block: &Bytes) -> Option<BlockSummary> {
         if let Some(summary) = self.cached(block) {
             return Some(summary);
         }
 
-        let summary = (self.read)(block)?;
+        let summary = (self.read_summary)(block)?;
         self.newest = Some((block.clone(), summary));
         Some(summary)
     }

@@ -5,7 +5,7 @@ use axolotl_common::{
     QuorumRule, ValidatorSet, VolumeId, membership::RecordKind,
 };
 
-use crate::{Input, SignedVote, Testimony};
+use crate::{AmnesiaAnswer, Input, SignedVote};
 
 pub(crate) fn key(number: u8) -> KeyPair {
     KeyPair::from_seed(&[number; 32])
@@ -42,10 +42,10 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
 
 /// Returns a fit peer's answer to the amnesia check.
 pub(crate) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
-    Input::HighestVoteSeen(Testimony {
+    Input::HighestVoteSeen(AmnesiaAnswer {
         from,
-        vote,
-        head: Height(0),
+        highest_vote: vote,
+        head_height: Height(0),
         is_unfit: false,
     })
 }

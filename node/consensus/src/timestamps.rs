@@ -9,7 +9,7 @@ use crate::mutant;
 pub const CLOCK_AHEAD_MAX_S: u64 = 15;
 
 /// Returns the timestamp for a new block, which is never older than its parent.
-pub fn proposed(now_s: u64, parent_timestamp_s: u64) -> u64 {
+pub fn for_new_block(now_s: u64, parent_timestamp_s: u64) -> u64 {
     now_s.max(parent_timestamp_s)
 }
 
@@ -22,5 +22,5 @@ pub fn latest_accepted(now_s: u64, parent_timestamp_s: u64) -> u64 {
 
     // Always accept the parent's timestamp. No block may be older than its parent, so a parent from
     // the future would otherwise halt the chain until the clocks reach it.
-    proposed(latest_by_clock_s, parent_timestamp_s)
+    for_new_block(latest_by_clock_s, parent_timestamp_s)
 }

@@ -14,17 +14,17 @@ use axolotl_common::{Epoch, Hash, Height, Round, SignedRecord};
 use bytes::Bytes;
 
 use crate::{
-    agent::{self, Agent, AgentConfig, AgentInput, Notice, SealVeto, Situation, Unfitness},
+    agent::{self, Agent, AgentConfig, AgentEvent, AgentInput, LocalView, Unfitness, VetoTiming},
     amnesia::Amnesia,
     driver::{Admission, Driver},
     effect::Effect,
     heartbeats::{Heartbeats, SignedHeartbeat},
-    input::{Config, HeightStart, Input, Now, Verdict},
+    input::{ConsensusConfig, ExecutionVerdict, HeightStart, Input, Now},
     log_record::LogRecord,
     message::Message,
     mutant,
-    pending::{PendingRecords, Waiting},
-    seats::{Outlook, SeatFault, SeatView},
+    pending::{PendingRecord, PendingRecords},
+    seats::{SeatFault, SeatOutlook, SeatView},
 };
 
 /// The back-off after a record was proposed in vain is at most two to this power, in heights.
@@ -34,15 +34,15 @@ const MAX_BACKOFF_EXPONENT: u32 = 10;
 pub struct Validator {
     driver: Driver,
     agent: Agent,
-    pending: PendingRecords,
+    pending_records: PendingRecords,
     /// What the agent's last input said about the chain and the peers.
-    outlook: Outlook,
-    offers: RecordBackoff,
+    seat_outlook: SeatOutlook,
+    record_backoff: RecordBackoff,
     /// `None` while the chain's timing needs no heartbeats.
     heartbeats: Option<Heartbeats>,
     /// How long the veto against a seal lasts, unless heartbeats prove that the missing validators
     /// have exited.
-    full_veto: Duration,
+    full_veto_duration: Duration,
 }
 
 /// Exponential back-off for putting pending records into this node's blocks. A record that the
@@ -50,24 +50,24 @@ pub struct Validator {
 #[derive(Debug, Default)]
 struct RecordBackoff {
     /// The height at which this node last proposed a record, and that record's epoch.
-    last: Option<(Height, Epoch)>,
+    last_proposed: Option<(Height, Epoch)>,
     /// How many times in a row a proposed record was not finalised, up to `MAX_BACKOFF_EXPONENT`.
-    failures: u32,
+    consecutive_failures: u32,
     /// This node proposes no record at all below this height.
-    rest_until: Height,
+    resume_at_height: Height,
 }
 
 impl Validator {
     /// Creates a validator that waits for its first height; see [`Self::replay`].
-    pub fn new(config: Config, agent_config: AgentConfig) -> Self {
+    pub fn new(config: ConsensusConfig, agent_config: AgentConfig) -> Self {
         Self {
             agent: Agent::new(agent_config, config.chain),
             heartbeats: Heartbeats::new(&config),
-            full_veto: Duration::from_millis(config.timing.seal_veto_ms),
+            full_veto_duration: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
-            pending: PendingRecords::default(),
-            outlook: Outlook::default(),
-            offers: RecordBackoff::default(),
+            pending_records: PendingRecords::default(),
+            seat_outlook: SeatOutlook::default(),
+            record_backoff: RecordBackoff::default(),
         }
     }
 
@@ -76,15 +76,15 @@ impl Validator {
         self.agent.config()
     }
 
-    /// Restores what the consensus log is known to have lost. See [`Driver::recall`].
-    pub fn recall(&mut self, amnesia: Amnesia) {
-        self.driver.recall(amnesia);
+    /// Restores what the consensus log is known to have lost. See [`Driver::restore_amnesia`].
+    pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
+        self.driver.restore_amnesia(amnesia);
     }
 
     /// Starts the first height from the consensus log. See [`Driver::replay`].
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
         let effects = self.enter_height(|driver| driver.replay(now, start, records));
-        self.with_records(now, effects)
+        self.attach_planned_record(now, effects)
     }
 
     /// Runs `enter`, which moves the driver to a new height, and returns its effects.
@@ -106,11 +106,11 @@ impl Validator {
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         let effects = match input {
             Input::Agent(input) => self.on_agent_input(now, *input),
-            Input::Checked {
+            Input::BlockChecked {
                 height,
                 round,
                 block,
-                verdict: Verdict::Valid,
+                verdict: ExecutionVerdict::Valid,
             } if let Some(why) = self.objection_to(now, &block)
                 && !mutant!(ObjectionIgnored) =>
             {
@@ -123,22 +123,23 @@ impl Validator {
 
                 // Withhold the prevote without calling the block invalid. The objection rests on
                 // this node's own view, so the node must still follow a quorum that disagrees.
-                let withheld = Input::Checked {
+                let withheld = Input::BlockChecked {
                     height,
                     round,
                     block,
-                    verdict: Verdict::NotYet,
+                    verdict: ExecutionVerdict::NotYet,
                 };
                 self.driver.step(now, withheld)
             }
-            Input::Begin(start) => {
-                self.offers.on_new_height(start.height, &self.pending);
-                self.enter_height(|driver| driver.step(now, Input::Begin(start)))
+            Input::BeginHeight(start) => {
+                self.record_backoff
+                    .on_new_height(start.height, &self.pending_records);
+                self.enter_height(|driver| driver.step(now, Input::BeginHeight(start)))
             }
             input => self.driver.step(now, input),
         };
 
-        self.with_records(now, effects)
+        self.attach_planned_record(now, effects)
     }
 
     /// Processes another validator's heartbeat, and returns whether to relay it. A heartbeat may
@@ -153,41 +154,47 @@ impl Validator {
     fn on_agent_input(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
         // Only the agent's inputs carry the node's view. Keep the parts of it that are needed to
         // judge a change of the validators when a block is built or checked.
-        let node_view = &input.situation;
-        self.outlook = Outlook::from(node_view);
-        let connected_peers = node_view.peers.iter().map(|peer| peer.key);
+        let node_view = &input.node_view;
+        self.seat_outlook = SeatOutlook::from(node_view);
+        let connected_peers = node_view.connected_peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected_peers);
 
         // The heartbeats share their wake-up timer with the agent.
-        let mut effects = match input.notice {
-            Notice::Wake => self.wake_heartbeats(now, node_view),
+        let mut effects = match input.event {
+            AgentEvent::Wake => self.wake_heartbeats(now, node_view),
             _ => Vec::new(),
         };
 
         let veto_timing = self.veto_timing(now, node_view);
-        let agent_effects =
-            self.agent
-                .step(&mut self.driver, &mut self.pending, now, input, veto_timing);
+        let agent_effects = self.agent.step(
+            &mut self.driver,
+            &mut self.pending_records,
+            now,
+            input,
+            veto_timing,
+        );
         effects.extend(agent_effects);
         effects
     }
 
     /// Sends this node's heartbeat if one is due. Also starts an idle height early if the
     /// heartbeats call for a block, for example because one is overdue.
-    fn wake_heartbeats(&mut self, now: Now, node_view: &Situation) -> Vec<Effect> {
+    fn wake_heartbeats(&mut self, now: Now, node_view: &LocalView) -> Vec<Effect> {
         let Some(heartbeats) = &mut self.heartbeats else {
             return Vec::new();
         };
         let mut effects = Vec::new();
 
-        let has_pending_record = self.pending.newest().is_some();
-        if let Some(signed) = heartbeats.send(now, &self.driver, node_view, has_pending_record) {
+        let has_pending_record = self.pending_records.newest().is_some();
+        if let Some(signed) =
+            heartbeats.sign_if_due(now, &self.driver, node_view, has_pending_record)
+        {
             effects.push(Effect::Heartbeat(Box::new(signed)));
         }
 
-        let block_due_at = heartbeats.block_due(&self.driver);
+        let block_due_at = heartbeats.early_block_due_at(&self.driver);
         if block_due_at.is_some_and(|due_at| due_at <= now) {
-            effects.extend(self.driver.stop_resting(now));
+            effects.extend(self.driver.start_empty_block_now(now));
         }
 
         effects
@@ -195,35 +202,35 @@ impl Validator {
 
     /// Returns how long the veto against a seal lasts, and how old the last heartbeats of a quorum
     /// are.
-    fn veto_timing(&self, now: Now, node_view: &Situation) -> SealVeto {
+    fn veto_timing(&self, now: Now, node_view: &LocalView) -> VetoTiming {
         let Some(heartbeats) = &self.heartbeats else {
-            return SealVeto {
-                limit: self.full_veto,
-                contact: None,
+            return VetoTiming {
+                duration: self.full_veto_duration,
+                time_since_quorum_heartbeats: None,
             };
         };
 
         // The veto is shorter once enough validators have seen enough others exit, because no
         // quorum can be intact then.
         let duration = match heartbeats.exit_veto(now, &self.driver, node_view) {
-            Some(exit_veto) => exit_veto.min(self.full_veto),
-            None => self.full_veto,
+            Some(exit_veto) => exit_veto.min(self.full_veto_duration),
+            None => self.full_veto_duration,
         };
 
-        SealVeto {
-            limit: duration,
-            contact: heartbeats.contact(now),
+        VetoTiming {
+            duration,
+            time_since_quorum_heartbeats: heartbeats.time_since_quorum_contact(now),
         }
     }
 
     /// Returns why this node does not vote for a valid block. It can object only to a block that
     /// carries a planned record, and only while no quorum supports that block.
     fn objection_to(&self, now: Now, block: &Hash) -> Option<SeatFault> {
-        let block_bytes = self.driver.first_hand(block)?;
-        let signed = (self.agent.config().carries)(block_bytes)?;
+        let block_bytes = self.driver.block_with_refusable_record(block)?;
+        let signed = (self.agent.config().planned_record_in)(block_bytes)?;
 
         // A record that this node first sees in a block has served none of its change delay.
-        let received_at = self.pending.known_since(&signed).unwrap_or(now);
+        let received_at = self.pending_records.received_at(&signed).unwrap_or(now);
         self.judge_change(now, &signed, received_at).err()
     }
 
@@ -238,19 +245,22 @@ impl Validator {
         let Some(validators) = self.driver.validators() else {
             return Ok(());
         };
-        if self.pending.supersedes(validators, signed) {
+        if self.pending_records.is_superseded(validators, signed) {
             return Err(SeatFault::Withdrawn);
         }
 
         let seat_view = SeatView {
             chain: self.agent.chain(),
-            rules: &self.agent.config().seats,
-            generation: self.outlook.generation,
+            rules: &self.agent.config().seat_rules,
+            obeyed_generation: self.seat_outlook.obeyed_generation,
             validators,
             is_silent: &|key| self.driver.is_silent(now, key),
-            is_live: &|key| self.outlook.is_live(&self.driver, now, validators, key),
-            fixed_administrators: self.outlook.fixed_administrators,
-            short_signatures: self.outlook.short_signatures,
+            is_live: &|key| {
+                self.seat_outlook
+                    .is_live(&self.driver, now, validators, key)
+            },
+            has_fixed_administrators: self.seat_outlook.has_fixed_administrators,
+            has_adopted_short_signatures: self.seat_outlook.has_adopted_short_signatures,
         };
         seat_view.judge(signed, now.saturating_sub(received_at))
     }
@@ -259,7 +269,11 @@ impl Validator {
     ///
     /// Only a block of round 0 gets a record. If the other validators refuse the record, the next
     /// round then decides a block without it, and the chain continues.
-    pub(crate) fn with_records(&mut self, now: Now, mut effects: Vec<Effect>) -> Vec<Effect> {
+    pub(crate) fn attach_planned_record(
+        &mut self,
+        now: Now,
+        mut effects: Vec<Effect>,
+    ) -> Vec<Effect> {
         for effect in &mut effects {
             if let Effect::BuildBlock {
                 height,
@@ -269,8 +283,8 @@ impl Validator {
             } = effect
                 && (*round == Round(0) || mutant!(OfferedInEveryRound))
             {
-                *record = self.offered(now).cloned();
-                self.offers.last = record
+                *record = self.record_to_propose(now).cloned();
+                self.record_backoff.last_proposed = record
                     .as_ref()
                     .map(|signed| (*height, signed.record.number));
             }
@@ -281,17 +295,17 @@ impl Validator {
 
     /// Returns the planned record that this node would put into a block now: the newest pending one
     /// for which it would vote itself.
-    pub fn offered(&self, now: Now) -> Option<&Arc<SignedRecord>> {
-        let is_backing_off = self.driver.height() < Some(self.offers.rest_until);
+    pub fn record_to_propose(&self, now: Now) -> Option<&Arc<SignedRecord>> {
+        let is_backing_off = self.driver.height() < Some(self.record_backoff.resume_at_height);
         if is_backing_off && !mutant!(OfferedWithoutRest) {
             return None;
         }
 
-        let would_vote_for = |pending: &Waiting| {
-            let judgement = self.judge_change(now, &pending.signed, pending.since);
+        let would_vote_for = |pending: &PendingRecord| {
+            let judgement = self.judge_change(now, &pending.signed, pending.received_at);
             judgement.is_ok() || mutant!(OfferedUnjudged)
         };
-        self.pending
+        self.pending_records
             .all()
             .iter()
             .rfind(|pending| would_vote_for(pending))
@@ -309,23 +323,29 @@ impl Validator {
     }
 
     /// Returns the pending record with the highest number.
-    pub fn pending(&self) -> Option<&SignedRecord> {
-        self.pending.newest()
+    pub fn newest_pending_record(&self) -> Option<&SignedRecord> {
+        self.pending_records.newest()
     }
 
     /// Returns all pending records, each with the reason why this node would not vote for it now,
     /// if there is one.
-    pub fn changes(&self, now: Now) -> Vec<(Arc<SignedRecord>, Option<SeatFault>)> {
-        let with_objection = |pending: &Waiting| {
-            let objection = self.judge_change(now, &pending.signed, pending.since).err();
+    pub fn pending_changes(&self, now: Now) -> Vec<(Arc<SignedRecord>, Option<SeatFault>)> {
+        let with_objection = |pending: &PendingRecord| {
+            let objection = self
+                .judge_change(now, &pending.signed, pending.received_at)
+                .err();
             (Arc::clone(&pending.signed), objection)
         };
-        self.pending.all().iter().map(with_objection).collect()
+        self.pending_records
+            .all()
+            .iter()
+            .map(with_objection)
+            .collect()
     }
 
-    /// Returns the time at which the validator next needs a [`Notice::Wake`].
+    /// Returns the time at which the validator next needs a [`AgentEvent::Wake`].
     pub fn wakes_at(&self) -> Now {
-        let agent_wakes_at = self.agent.wakes_at(&self.pending);
+        let agent_wakes_at = self.agent.wakes_at(&self.pending_records);
         match &self.heartbeats {
             Some(heartbeats) => agent_wakes_at.min(heartbeats.wakes_at(&self.driver)),
             None => agent_wakes_at,
@@ -334,8 +354,8 @@ impl Validator {
 
     /// Returns the block with this hash if this node is locked on it or has staged it. A peer needs
     /// such a block when a recovery adopts it, and cannot get it by sync.
-    pub fn block_at_hand(&self, node_view: &Situation, hash: Hash) -> Option<Bytes> {
-        agent::block_at_hand(&self.driver, node_view, hash)
+    pub fn locked_or_staged_block(&self, node_view: &LocalView, hash: Hash) -> Option<Bytes> {
+        agent::locked_or_staged_block(&self.driver, node_view, hash)
     }
 
     /// Returns why this node's consensus log or volume keeps it from voting.
@@ -347,7 +367,9 @@ impl Validator {
 impl RecordBackoff {
     /// Updates the back-off once the height at which this node proposed a record is decided.
     fn on_new_height(&mut self, height: Height, pending: &PendingRecords) {
-        let decided_attempt = self.last.take_if(|(proposed_at, _)| *proposed_at < height);
+        let decided_attempt = self
+            .last_proposed
+            .take_if(|(proposed_at, _)| *proposed_at < height);
         let Some((_, proposed_epoch)) = decided_attempt else {
             return;
         };
@@ -359,10 +381,10 @@ impl RecordBackoff {
 
         if is_still_pending {
             // No quorum voted for the record. Wait twice as many heights as after the last failure.
-            self.failures = (self.failures + 1).min(MAX_BACKOFF_EXPONENT);
-            self.rest_until = Height(height.0.saturating_add(1 << self.failures));
+            self.consecutive_failures = (self.consecutive_failures + 1).min(MAX_BACKOFF_EXPONENT);
+            self.resume_at_height = Height(height.0.saturating_add(1 << self.consecutive_failures));
         } else {
-            self.failures = 0;
+            self.consecutive_failures = 0;
         }
     }
 }

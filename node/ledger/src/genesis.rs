@@ -22,7 +22,7 @@ use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
     Authorities, ChainParams, ChainRef, Origin,
     genesis::{GenesisDocument, GenesisExcerpt, check_numbers},
-    limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, Unstorable, default_gas_limit},
+    limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, UnstorableBlockError, default_gas_limit},
 };
 use serde_json::Value;
 
@@ -125,7 +125,7 @@ pub enum FieldFault {
     Fork(#[from] ForkFault),
     /// The limits do not fit together.
     #[error(transparent)]
-    Limits(#[from] Unstorable),
+    Limits(#[from] UnstorableBlockError),
 }
 
 /// One fault of a genesis document.
@@ -268,7 +268,7 @@ impl ChainSpec {
 
     /// Returns the highest limit of a block's bytes that the chain can have at any height. Only a record can raise it.
     pub fn block_bytes_ceiling(&self) -> u64 {
-        match self.authorities.first {
+        match self.authorities.genesis_key {
             Some(_) => MAX_MAX_BLOCK_BYTES,
             None => self.max_block_bytes as u64,
         }
@@ -366,8 +366,9 @@ impl Parameters {
             if let Err(mut unstorable) = limits.check() {
                 // Advise a limit that a round can also execute.
                 let executable = default_gas_limit(&doc.axolotl().timing);
-                unstorable.gas_limit_max =
-                    unstorable.gas_limit_max.map(|most| most.min(executable));
+                unstorable.max_storable_gas_limit = unstorable
+                    .max_storable_gas_limit
+                    .map(|most| most.min(executable));
                 faults.add_unless_legacy("gasLimit", unstorable);
             }
         }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use alloy_primitives::B256;
 use axolotl_common::{
     Member, NodeId, PublicKey, VolumeId,
-    genesis::{Difference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
+    genesis::{GenesisDifference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
     json,
-    limits::check_time,
-    text_hash::Beginning,
+    limits::check_execution_time,
+    text_hash::HashedPrefix,
 };
 
 pub use self::review::{
@@ -47,7 +47,7 @@ pub enum TemplateError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamedAlloc {
     /// The canonical text up to their end.
-    pub text: Beginning,
+    pub text: HashedPrefix,
     /// Root of their state.
     pub state_root: B256,
     /// Whether the permissions contract is among them.
@@ -123,7 +123,7 @@ impl TemplateFile {
         if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
             findings.push(Issue::Future { time, now }.at("timestamp"));
         }
-        if let Err(slow) = check_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+        if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
             findings.push(Issue::Slow(slow).at("gasLimit"));
         }
         Ok(Self {
@@ -152,7 +152,7 @@ impl TemplateFile {
 
     /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one, with
     /// the standard contracts or without.
-    pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
+    pub fn differences(&self, chain: &GenesisDocument) -> Vec<GenesisDifference> {
         let with = |selection| {
             let mut extended = self.template.clone();
             if let Some(alloc) = extended.alloc_mut() {
@@ -188,7 +188,7 @@ fn check_template(
         volume_id: VolumeId(u128::from(number - 1).to_be_bytes()),
     };
     let validators: Vec<Member> = keys.into_iter().zip(1..).map(stand_in).collect();
-    let document = template.form(&validators, &PublicKey([0; 32]), timestamp)?;
+    let document = template.build_genesis(&validators, &PublicKey([0; 32]), timestamp)?;
     Ok(match alloc {
         Some(alloc) => ChainSpec::with_state_root(document, alloc.state_root)?,
         None => ChainSpec::from_document(document)?.0,

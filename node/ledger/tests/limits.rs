@@ -224,7 +224,10 @@ fn a_block_that_cannot_be_stored_is_not_built_but_stays_valid() {
     document["axolotl"] = json!({ "validators": axolotl().validators });
     let chain = TestChain::of(document);
     // 64 MiB less block, epoch record, proof and prefix.
-    assert_eq!(chain.spec.block_limits().receipts_room(), Some(62_914_466));
+    assert_eq!(
+        chain.spec.block_limits().max_receipt_bytes(),
+        Some(62_914_466)
+    );
     let [first, second] = [0, 1].map(|from| logs(from, 512, DATA, 300_000_000));
     let small = logs(2, 1, DATA, GAS);
     let mut queue = Queue::new(vec![first.clone(), second.clone(), small.clone()]);

@@ -4,8 +4,8 @@ use axolotl_chain::EpochChange;
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::MAX_RECORD_BYTES,
-    proposal::{appointers, approvers, describe},
-    registry_api::{PastChange, Review},
+    proposal::{appointment_approvers, approvers, describe},
+    registry_api::{PastChange, RecordReview},
 };
 use axolotl_ledger::ChainSpec;
 use serde::Serialize;
@@ -55,7 +55,7 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastChange {
     } = change;
     let (chain, offline, record) = (
         &spec.chain,
-        spec.authorities.offline.as_ref(),
+        spec.authorities.offline_keys.as_ref(),
         &signed.record,
     );
     let old = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum);
@@ -64,7 +64,7 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastChange {
         && approved_by.is_empty()
         && record.charter() != old.charter()
     {
-        approved_by = appointers(chain, offline, &old, appointment);
+        approved_by = appointment_approvers(chain, offline, &old, appointment);
     }
     PastChange {
         epoch: record.number,
@@ -86,13 +86,16 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         .epochs()
         .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
         .map_err(RpcError::internal)?;
-    let predecessor = last.map_or_else(|| spec.genesis.epoch(), |last| last.signed.record);
+    let predecessor = last.map_or_else(
+        || spec.genesis.first_epoch_record(),
+        |last| last.signed.record,
+    );
     let (in_force, params) = (
         predecessor.hash(&spec.chain),
         chain
             .params()
             .map_err(RpcError::internal)?
-            .seen_from(head.height().next()),
+            .as_of(head.height().next()),
     );
     // A change that has ended since the status was taken is left out.
     status.changes.retain_mut(|change| {
@@ -100,7 +103,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
             signed.record.succeeds == in_force && signed.record.hash(&spec.chain) == change.record
         });
         change.review = signed.map(|signed| {
-            Box::new(Review {
+            Box::new(RecordReview {
                 chain_id: spec.chain.id.0,
                 genesis_hash: spec.chain.genesis,
                 signed: SignedRecord::clone(signed),
@@ -108,7 +111,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
                 params,
                 quorum_rule: head.validators.rule(),
                 timing: spec.genesis.axolotl().timing.clone(),
-                offline_keys: spec.authorities.offline.clone(),
+                offline_keys: spec.authorities.offline_keys.clone(),
             })
         });
         change.review.is_some()

@@ -164,7 +164,11 @@ impl Rpc {
 
     /// Marks the error for an unknown hash where this node has dropped older blocks: another one may know it.
     pub(super) fn maybe_pruned(&self, error: RpcError) -> RpcError {
-        match self.chain().origin().holds_all(self.chain().oldest_block()) {
+        match self
+            .chain()
+            .origin()
+            .is_history_complete(self.chain().oldest_block())
+        {
             true => error,
             false => error.because(BLOCK_NOT_HELD),
         }

@@ -6,7 +6,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::Chain;
-use axolotl_common::{Member, PublicKey, ValidatorSet, recovery::Sets, registry_api::PeerEntry};
+use axolotl_common::{
+    Member, PublicKey, ValidatorSet, recovery::ValidatorSets, registry_api::PeerEntry,
+};
 use axolotl_engine::sync::SyncHandle;
 use axolotl_network::{Network, limits::MAX_ALLOWED_PEERS};
 use tokio::sync::watch;
@@ -135,7 +137,7 @@ fn optional(
 fn is_barred(
     key: &PublicKey,
     validators: &ValidatorSet,
-    sets: &Sets,
+    sets: &ValidatorSets,
     drafted: &[Member],
     registered: &Registered,
 ) -> bool {
@@ -150,7 +152,7 @@ fn is_barred(
         && (registered.barred.contains(key)
             || validators
                 .ownership()
-                .is_some_and(|owned| owned.bars(key, holder())))
+                .is_some_and(|owned| owned.is_barred(key, holder())))
 }
 
 /// Returns the keys to admit with their addresses, best first. When there are more than the network accepts,

@@ -6,7 +6,7 @@ use alloy_primitives::Bytes;
 use anyhow::bail;
 use axolotl_chain::{Chain, Lineage, RawBlock, Rejection, Requester, StorageError, TrustedBlock};
 use axolotl_common::{Hash, Height, recovery::SealNote};
-use axolotl_consensus::{SignedVote, Testimony};
+use axolotl_consensus::{AmnesiaAnswer, SignedVote};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
 use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
@@ -72,10 +72,10 @@ impl Dispatch {
                 let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status.seal_of_you.as_ref();
                 let seal = seal.and_then(|bytes| SealNote::try_from_slice(bytes).ok());
-                let testimony = Testimony {
+                let testimony = AmnesiaAnswer {
                     from: peer,
-                    vote,
-                    head: status.height,
+                    highest_vote: vote,
+                    head_height: status.height,
                     is_unfit: status.unfit,
                 };
                 self.engine.highest_vote_seen(testimony, seal);

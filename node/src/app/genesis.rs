@@ -5,7 +5,9 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, TrustedBlock};
-use axolotl_common::{Hash, NodeId, PublicKey, genesis::GenesisDocument, limits::check_time};
+use axolotl_common::{
+    Hash, NodeId, PublicKey, genesis::GenesisDocument, limits::check_execution_time,
+};
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
@@ -244,7 +246,7 @@ pub(super) fn warn_about(spec: &ChainSpec, has_dev_accounts: bool) {
              never put value on this chain"
         );
     }
-    if let Err(slow) = check_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+    if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
         tracing::warn!("genesis: {slow}");
     }
     if spec.genesis.axolotl().authority_key.is_none() {

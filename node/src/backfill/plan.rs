@@ -167,7 +167,7 @@ impl Planner {
             let allowed =
                 record.map_or(u64::MAX, |record| record.allows(last, needs_receipts, now));
             let first = last.saturating_sub(allowed.min(self.chunk_blocks(load)).checked_sub(1)?);
-            let held = offer.holds.around(Height(last))?;
+            let held = offer.holds.range_containing(Height(last))?;
             Some(Chunk {
                 source: Arc::clone(&offer.source),
                 heights: first.max(*held.start()).max(*wanted.start())..=last,

@@ -80,7 +80,12 @@ fn obstacle(
 fn staleness(chain: &Chain, halt: Option<&Halt>) -> Option<Duration> {
     let head = chain.head();
     let idle_ms = chain.params_above(&head).empty_block_interval_ms;
-    let limit = chain.spec().genesis.axolotl().timing.halted_after(idle_ms);
+    let limit = chain
+        .spec()
+        .genesis
+        .axolotl()
+        .timing
+        .halt_threshold(idle_ms);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let age = now.saturating_sub(Duration::from_secs(head.header.timestamp));
     let waited = halt.filter(|halt| halt.height == head.height());

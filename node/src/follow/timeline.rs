@@ -12,8 +12,8 @@ use axolotl_chain::Chain;
 use axolotl_common::{
     Hash, SignedRecord,
     recovery::{
-        Adopted, BlockFault, CheckDraft, ExecuteAdopted, Misplaced, PlaceError, RestartFault, Void,
-        place_record,
+        BlockFault, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock, InvalidRecord,
+        RecordRejection, RecordValidationError, RestartFault, validate_record,
     },
 };
 use axolotl_storage::DataDir;
@@ -59,14 +59,14 @@ impl Abandonment {
         for signed in records {
             let kept = match chain
                 .recovery()
-                .with_view(|view| place_record(view, &signed, None, &WithoutBlocks).err())
+                .with_view(|view| validate_record(view, &signed, None, &WithoutBlocks).err())
             {
-                Some(PlaceError::Misplaced(Misplaced::Conflict(_))) => {
+                Some(RecordValidationError::Rejected(RecordRejection::Conflict(_))) => {
                     data.write_record(RECORD, &borsh::to_vec(&signed)?)?;
                     &self.proven
                 }
-                Some(PlaceError::Misplaced(Misplaced::Void(why)))
-                    if why == Void::from(RestartFault::ChainGoesOn) =>
+                Some(RecordValidationError::Rejected(RecordRejection::Invalid(why)))
+                    if why == InvalidRecord::from(RestartFault::ChainHasContinued) =>
                 {
                     &self.alleged
                 }
@@ -95,7 +95,10 @@ impl ExecuteAdopted for WithoutBlocks {
         Err(BlockFault::Size(block.len()))
     }
 
-    fn execute(&self, block: &[u8]) -> Result<Adopted<()>, PlaceError<Infallible>> {
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         Err(BlockFault::Size(block.len()).into())
     }
 }

@@ -38,5 +38,5 @@ fn a_node_backfills_while_its_budget_has_room() {
     fs::write(dir.path().join("filler"), vec![0; 800 << 10]).unwrap();
     history.measure();
     assert_eq!(history.floor(Origin::ZERO, HEAD), Height(49_000));
-    assert_eq!(history.budget().unwrap().excess(), 0);
+    assert_eq!(history.budget().unwrap().excess_bytes(), 0);
 }

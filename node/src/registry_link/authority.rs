@@ -37,7 +37,7 @@ impl ObeyedAuthority {
 
     /// See [`Self::of`].
     pub fn new(chain: ChainRef, authorities: Authorities, mandate: Mandate) -> Option<Self> {
-        authorities.first?;
+        authorities.genesis_key?;
         Some(Self {
             chain,
             authorities,
@@ -70,7 +70,7 @@ impl ObeyedAuthority {
                 .as_ref()
                 .map(|certificate| certificate.epoch);
             mandate
-                .lowest_obeyed(&head.validators, certified)
+                .lowest_obeyed_generation(&head.validators, certified)
                 .max(head.generation)
         })
     }
@@ -103,7 +103,7 @@ impl ObeyedAuthority {
         let owners = head.as_ref().and_then(|head| head.validators.ownership());
         let authority = self
             .authorities
-            .appointed(&self.chain, owners, appointment)?;
+            .appointed_authority(&self.chain, owners, appointment)?;
         let permanent = Mandate {
             generation: authority.generation,
             unanchored: None,
@@ -131,7 +131,7 @@ impl ObeyedAuthority {
         .into_iter();
         let authority = owners.find_map(|owners| {
             self.authorities
-                .appointed(&self.chain, Some(owners), Some(appointment))
+                .appointed_authority(&self.chain, Some(owners), Some(appointment))
         })?;
         (authority.generation >= head.generation).then_some(authority)
     }

@@ -309,8 +309,8 @@ mod tests {
     fn context(key: PublicKey, last: u64, generation: u64) -> DirectiveContext {
         let public = |seed: u8| KeyPair::from_seed(&[seed; 32]).public();
         let authorities = Authorities {
-            first: Some(public(1)),
-            offline: Some(OfflineKeys {
+            genesis_key: Some(public(1)),
+            offline_keys: Some(OfflineKeys {
                 keys: [91, 92, 93].map(public).into(),
                 threshold: 2,
             }),

@@ -185,7 +185,7 @@ impl Servant {
 fn in_force(directive: &Directive) -> Option<Epoch> {
     match directive {
         Directive::Successor { epoch } => Some(*epoch),
-        Directive::EpochRecord { record } if record.record.kind.stands_alone() => {
+        Directive::EpochRecord { record } if record.record.kind.takes_effect_between_blocks() => {
             Some(record.record.number)
         }
         _ => None,
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_refused_registry_may_only_introduce_itself_again() {
-        let why = DirectiveError::Signature;
+        let why = DirectiveError::BadSignature;
         let meet = Directive::Meet {
             starts: Vec::new(),
             take_over: true,

@@ -206,7 +206,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         tx_pool_size: pool.count,
         tx_pool_queued: pool.count - pool.executable,
         data_lost: node.data.has_vanished(),
-        archive: node.keeps_all_state && status.origin.holds_all(status.oldest_state),
+        archive: node.keeps_all_state && status.origin.is_history_complete(status.oldest_state),
         history,
         peers: status.peers,
         reachable: status.reachable,

@@ -29,7 +29,7 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::{
     genesis::{GenesisDocument, GenesisError},
-    text_hash::Beginning,
+    text_hash::HashedPrefix,
 };
 use axolotl_files::{At, FileError};
 use axolotl_ledger::{FieldFault, TemplateError};
@@ -67,7 +67,7 @@ pub struct GenesisHead {
     pub funds: Funds,
     /// The text up to the end of the accounts, from which a [`GenesisSummary`] is made; `None` where an earlier release read the
     /// document.
-    pub(crate) accounts: Option<Beginning>,
+    pub(crate) accounts: Option<HashedPrefix>,
     /// The file when it was read.
     pub(crate) stamp: Stamp,
 }

@@ -32,7 +32,7 @@ use std::io;
 use alloy_consensus::Header;
 use alloy_primitives::{B256, U256};
 use alloy_rlp::Decodable;
-use axolotl_common::{Hash, SignedRecord, recovery::Sets};
+use axolotl_common::{Hash, SignedRecord, recovery::ValidatorSets};
 use axolotl_ledger::{Account, StateError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use redb::TableDefinition;
@@ -100,7 +100,7 @@ pub struct Checkpoint {
     /// End of the block log when the checkpoint was taken.
     pub log_position: u64,
     /// Validators of the newest epochs; the last one governs the next block.
-    pub sets: Sets,
+    pub sets: ValidatorSets,
     /// Whether the last one begins above this block.
     pub begins: bool,
     /// The recovery or forced record that the next block must carry.
@@ -116,7 +116,7 @@ struct Stored {
     hash: Hash,
     header: Vec<u8>,
     log_position: u64,
-    sets: Sets,
+    sets: ValidatorSets,
     begins: bool,
     due: Option<SignedRecord>,
     generation: u64,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use axolotl_common::limits::BURST;
+use axolotl_common::limits::BURST_TRANSACTIONS;
 
 /// The target for the wait, and the least time over which the rate is measured.
 const WINDOW: Duration = Duration::from_secs(1);
 /// Fewest places: a burst, and some for the senders that had no part in it.
-const MIN_PLACES: usize = BURST + BURST / 8;
+const MIN_PLACES: usize = BURST_TRANSACTIONS + BURST_TRANSACTIONS / 8;
 /// Blocks for which there is always room, however rare they are: the one being decided, and the next.
 const MIN_BLOCKS: usize = 2;
 
@@ -30,7 +30,7 @@ struct Window {
 impl Throughput {
     /// Records a block that held `mined` transactions and left `waiting` executable ones. `now` is the age of the pool.
     pub(super) fn on_block(&mut self, now: Duration, mined: usize, waiting: usize) {
-        let mut has_backlog = mined + waiting >= BURST;
+        let mut has_backlog = mined + waiting >= BURST_TRANSACTIONS;
         if let Some(window) = self.window.as_mut().filter(|_| waiting > 0) {
             window.blocks += 1;
             window.mined += mined;

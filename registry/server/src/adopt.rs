@@ -17,7 +17,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
     membership::{RecordKind, follow_records},
     recovery::check_restart,
-    short_form::Form,
+    short_form::SignatureForm,
 };
 use axolotl_files::{copy_text, write_atomic};
 use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
@@ -101,7 +101,7 @@ impl Credentials<'_> {
             Some(file) => Some(read_json(file)?),
             None => self.records(document)?.pop(),
         };
-        Ok(newest.map_or_else(|| document.epoch(), |signed| signed.record))
+        Ok(newest.map_or_else(|| document.first_epoch_record(), |signed| signed.record))
     }
 }
 
@@ -164,9 +164,12 @@ fn check_authority(
     genesis: &Path,
 ) -> anyhow::Result<()> {
     let authorities = document.axolotl().authorities();
-    let authority =
-        authorities.appointed(&document.chain(), newest.ownership.as_deref(), appointment);
-    match (authorities.first, authority) {
+    let authority = authorities.appointed_authority(
+        &document.chain(),
+        newest.ownership.as_deref(),
+        appointment,
+    );
+    match (authorities.genesis_key, authority) {
         (Some(_), None) if newest.charter().is_some() => bail!(
             "the appointment lacks approvals: it needs the owners of more than two thirds of the seats in epoch {} (`axolotl owner \
              appoint`), and any offline keys (`axolotl authority appoint`)",
@@ -286,8 +289,8 @@ fn adopt_by(
         provenance: StoreProvenance::Adopted,
         ..BallotState::default()
     }))?;
-    let record = document.epoch();
-    let form = Form::short_if(document.axolotl().short_signatures);
+    let record = document.first_epoch_record();
+    let form = SignatureForm::short_if(document.axolotl().short_signatures);
     let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
     let record = SignedRecord {
         appointment,
@@ -497,7 +500,7 @@ mod tests {
         let authority = KeyPair::from_seed(&[9; 32]);
         let (data, document) = adopted(dir.path(), &authority);
         let chain = document.chain();
-        let (mut last, mut records) = (document.epoch(), Vec::new());
+        let (mut last, mut records) = (document.first_epoch_record(), Vec::new());
         for number in [3, 4] {
             last = EpochRecord {
                 number: Epoch(number),
@@ -536,7 +539,11 @@ mod tests {
         let authority = KeyPair::from_seed(&[9; 32]);
         let (data, document) = adopted(dir.path(), &authority);
         let chain = document.chain();
-        let old = ValidatorSet::new(&chain, &document.epoch(), document.axolotl().quorum);
+        let old = ValidatorSet::new(
+            &chain,
+            &document.first_epoch_record(),
+            document.axolotl().quorum,
+        );
         let members = [5, 6].map(|number: u8| Member {
             node_id: NodeId::numbered(number.into()),
             public_key: KeyPair::from_seed(&[number; 32]).public(),

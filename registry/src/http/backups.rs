@@ -10,7 +10,7 @@ use axolotl_common::{
     error_chain,
     registry_api::{
         ArchiveProgress, ArchiveReceipt, BLOCKS_PATH, BackupFailure, BackupSource, BackupSuccess,
-        CPU_PERCENTS, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice, Problem,
+        CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice, Problem,
         RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
     },
     tokens::ca_hash_in,
@@ -305,7 +305,7 @@ async fn relay(
     cpu_percent: Option<u8>,
 ) -> Result<Response, ApiError> {
     let cpu_percent = cpu_percent.unwrap_or(DEFAULT_CPU_PERCENT);
-    if !CPU_PERCENTS.contains(&cpu_percent) {
+    if !CPU_PERCENT_RANGE.contains(&cpu_percent) {
         let detail = "cpu_percent: expected 1 to 100".to_owned();
         return Err(RequestFault::BadQuery { detail }.into());
     }

@@ -139,7 +139,7 @@ pub(super) async fn offer(
             .ok_or(RequestFault::Busy)
     });
     let mut work = work.await??;
-    if holds.is_some_and(|holds| !holds.within(&work.missing).is_empty()) {
+    if holds.is_some_and(|holds| !holds.intersection(&work.missing).is_empty()) {
         work.request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
     }
     Ok(Json(work))

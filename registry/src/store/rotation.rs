@@ -113,7 +113,7 @@ fn prepare(
         .as_deref();
     if new.is_padded()
         || authorities
-            .appointed(&document.chain(), owners, Some(new))
+            .appointed_authority(&document.chain(), owners, Some(new))
             .is_none()
     {
         return Err(RotationError::NotApproved);
@@ -134,7 +134,7 @@ fn prepare(
         known
             .iter()
             .map(|old| old.key)
-            .chain(authorities.first)
+            .chain(authorities.genesis_key)
             .chain(stored.authority),
     );
     if let Some(key) = installed

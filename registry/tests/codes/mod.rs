@@ -14,7 +14,7 @@ use axolotl_common::{
     ChainId, Epoch, Fork, ForkActivation, ForkChange, Hash, Height, NodeId, PublicKey, Round,
     forks::ForkChangeFault,
     params::{ParamsChange, ParamsFault, ParamsWarning},
-    recovery::{Ballot, Obstacle, RegistryStart, StartId},
+    recovery::{Ballot, RecoveryObstacle, RegistryStart, StartId},
     registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode},
     tokens::TokenId,
 };

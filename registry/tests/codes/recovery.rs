@@ -114,7 +114,7 @@ pub(crate) fn summaries() -> Vec<Notice> {
 
 pub(crate) fn lacks() -> Vec<Notice> {
     notices([
-        Lack::from(Obstacle::Nobody),
+        Lack::from(RecoveryObstacle::NoStatements),
         Lack::FinalBlocks {
             certified: Height(25),
             base: Height(5),

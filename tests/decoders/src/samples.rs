@@ -29,7 +29,7 @@ use axolotl_common::{
         ControlAnswer, Directive, EndorsementRequest, Notice, OwnerChange, PeerEntry,
         RecoveryAnswer, SignedDirective, StopReason,
     },
-    short_form::{ShortForm, Subject},
+    short_form::{ShortForm, ShortFormSubject},
     text_hash::TextHasher,
     tokens::{Token, TokenId, TokenKey},
     votes::PolkaCertificate,
@@ -580,7 +580,11 @@ pub(crate) fn block_records() -> Vec<Vec<u8>> {
 
 pub(crate) fn checkpoint() -> Vec<Vec<u8>> {
     let (spec, _) = ChainSpec::from_document(document()).expect("the development genesis is one");
-    let set = ValidatorSet::new(&chain(), &document().epoch(), QuorumRule::default());
+    let set = ValidatorSet::new(
+        &chain(),
+        &document().first_epoch_record(),
+        QuorumRule::default(),
+    );
     let checkpoint = Checkpoint {
         genesis: spec.genesis_hash_block(),
         hash: spec.genesis_hash_block(),
@@ -637,7 +641,7 @@ pub(crate) fn control_answer() -> Vec<Vec<u8>> {
         number: 7,
         refusal: Some(refused),
         recovery: Some(Box::new(RecoveryAnswer {
-            met: Some(ballot().start),
+            newest_registry_start: Some(ballot().start),
             promised: Some(ballot()),
             record: Some(Box::new(record())),
             statement: Some(Box::new(statement())),
@@ -684,7 +688,7 @@ pub(crate) fn genesis_summary() -> Vec<Vec<u8>> {
         "hash": hash,
         "state_root": Hash([1; 32]),
         "funds": Funds::default(),
-        "accounts": accounts.beginning(),
+        "accounts": accounts.hashed_prefix(),
     }))]
 }
 
@@ -699,8 +703,8 @@ pub(crate) fn short_forms() -> Vec<Vec<u8>> {
         sign_bytes(domain::SHORT, &form)
     };
     vec![
-        short(Subject::Record(chain())),
-        short(Subject::Directive(7777)),
+        short(ShortFormSubject::Record(chain())),
+        short(ShortFormSubject::Directive(7777)),
     ]
 }
 

@@ -358,7 +358,7 @@ impl Catalog {
             own.add(&base.id, base.blocks());
         }
 
-        let below_base = archived.within(&BlockRanges::of(Height(0), lowest.height()));
+        let below_base = archived.intersection(&BlockRanges::of(Height(0), lowest.height()));
         !own.missing(&below_base).is_empty()
     }
 
@@ -371,7 +371,7 @@ impl Catalog {
     /// Returns the bases that a chain went through, the lowest first.
     pub fn bases_of(&self, line: &Timelines) -> Vec<&Base> {
         let is_on_line =
-            |base: &&Base| line.includes(&base.holdings.position.timelines, base.height());
+            |base: &&Base| line.includes_state_of(&base.holdings.position.timelines, base.height());
         let mut bases: Vec<&Base> = self.bases.iter().filter(is_on_line).collect();
         bases.sort_by_key(|base| (base.height(), base.taken));
         bases
@@ -444,7 +444,7 @@ impl Catalog {
         let line = &base.holdings.position.timelines;
         Manifest {
             base: base.clone(),
-            packed: self.recorded(line).with(&self.packed(line)),
+            packed: self.recorded(line).union(&self.packed(line)),
         }
     }
 
@@ -485,7 +485,7 @@ impl Catalog {
 
     /// Returns the blocks of a chain that can come back with their receipts.
     pub fn history(&self, line: &Timelines) -> BlockRanges {
-        self.copies(line).held()
+        self.copies(line).held_blocks()
     }
 
     /// Returns the lowest block that comes back with block `end` of a chain.

@@ -135,7 +135,7 @@ impl FrontierWatch {
                 .iter()
                 .map(|member| member.public_key)
                 .collect(),
-            last,
+            frontier_certificate: last,
             ..exposing
         })
     }

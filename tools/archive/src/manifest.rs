@@ -85,7 +85,7 @@ pub fn forget_lost_packs(archive: &Archive) -> Result<BlockRanges, ArchiveError>
             base: manifest.base.clone(),
             packed: manifest.packed.without(&lost),
         })?;
-        forgotten = forgotten.with(&lost);
+        forgotten = forgotten.union(&lost);
     }
     Ok(forgotten)
 }

@@ -199,12 +199,12 @@ pub fn intact_packs(
     {
         let pack = pack?;
         let held = pack.blocks_on(line);
-        if held.within(blocks).without(&intact).is_empty() {
+        if held.intersection(blocks).without(&intact).is_empty() {
             continue;
         }
         match read_pack(archive, &pack) {
             Err(error) if error.lost_object().is_some() => {}
-            read => intact = read.map(|_| intact.with(&held))?,
+            read => intact = read.map(|_| intact.union(&held))?,
         }
     }
     Ok(intact)

@@ -24,7 +24,7 @@ pub fn retain(archive: &Archive, line: &Timelines, keep: NonZeroUsize) -> Result
     let mut gone = blocks_in(&expired, &catalog, timeline);
     let packed = intact_packs(archive, line, &gone)?;
     if !gone
-        .within(&catalog.packed(line))
+        .intersection(&catalog.packed(line))
         .without(&packed)
         .is_empty()
     {
@@ -53,18 +53,18 @@ pub fn retain(archive: &Archive, line: &Timelines, keep: NonZeroUsize) -> Result
 
 /// Returns the blocks in the objects that are about to be deleted.
 fn blocks_in(expired: &Expired, catalog: &Catalog, timeline: TimelineId) -> BlockRanges {
-    let of_segments = catalog.in_segments(timeline).within(&expired.blocks);
+    let of_segments = catalog.in_segments(timeline).intersection(&expired.blocks);
     expired
         .bases
         .iter()
-        .fold(of_segments, |all, base| all.with(&base.blocks()))
+        .fold(of_segments, |all, base| all.union(&base.blocks()))
 }
 
 /// Cuts merged packs down to these blocks.
 fn runs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
     let mut runs = Vec::new();
     for Pack(run) in merged {
-        runs.extend(run.blocks().within(blocks).iter().map(|part| {
+        runs.extend(run.blocks().intersection(blocks).iter().map(|part| {
             Pack(Segment {
                 first: Height(*part.start()),
                 last: Height(*part.end()),
@@ -91,14 +91,14 @@ fn read_back(
         .into_iter()
         .chain(bases().filter(|base| Some(*base) != anchor))
     {
-        if Some(base) == anchor || !unpacked.within(&base.blocks()).is_empty() {
+        if Some(base) == anchor || !unpacked.intersection(&base.blocks()).is_empty() {
             read_through(archive, base, line, base.height())?;
             unpacked = unpacked.without(&base.blocks());
         }
     }
     for stage in &stages {
         if let Some(top) = unpacked
-            .within(&BlockRanges::of(stage.base.height(), stage.end()))
+            .intersection(&BlockRanges::of(stage.base.height(), stage.end()))
             .last()
         {
             read_through(archive, &stage.base, line, top)?;

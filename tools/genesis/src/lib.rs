@@ -31,7 +31,7 @@ use axolotl_common::{
     ids::ParseIdError,
     limits::{
         DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, EXCHANGE_MS, MAX_BLOCK_RECORD_BYTES,
-        SLOWEST_GAS_PER_MS, check_time, executable_gas,
+        SLOWEST_GAS_PER_MS, check_execution_time, executable_gas,
     },
     owners::Founder,
     params::FeeMultiple,
@@ -301,7 +301,8 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
             }
             Either::Genesis(spec, _) => {
                 let findings = findings_in(spec.genesis.value());
-                let slow = check_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
+                let slow =
+                    check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
                 let warnings = findings.iter().map(ToString::to_string);
                 check(
                     &spec,
@@ -521,7 +522,7 @@ fn check(
 
 /// Warns when the slowest block takes longer than a round allows.
 fn warn_of_slow_blocks(spec: &ChainSpec) {
-    if let Err(slow) = check_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+    if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
         output::note(&format!("warning: {slow}"));
     }
 }

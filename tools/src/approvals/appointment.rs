@@ -9,7 +9,7 @@ use axolotl_common::{
     authority::{AppointmentFile, MAX_GENERATION_STEP},
     membership::follow_records,
     owners::OwnerFault,
-    proposal::appointers,
+    proposal::appointment_approvers,
 };
 use serde_json::json;
 
@@ -76,7 +76,7 @@ impl<'a> Nomination<'a> {
         let (owners, charter) = set.ownership().zip(set.charter()).context(
             "this chain has no owners with a charter, so only offline keys can appoint a registry; see docs/consortium.md")?;
         ensure!(
-            owners.owner_with(&key.public()).is_some(),
+            owners.owner_with_key(&key.public()).is_some(),
             "{}: not the key of an owner in epoch {}",
             key.path().display(),
             set.epoch()
@@ -127,9 +127,9 @@ impl<'a> Nomination<'a> {
             Some(Err(OwnerFault::NotApproved { have, needed })) => needed - have,
             _ => 0,
         };
-        let signers = appointers(
+        let signers = appointment_approvers(
             &spec.chain,
-            spec.authorities.offline.as_ref(),
+            spec.authorities.offline_keys.as_ref(),
             &set,
             appointment,
         );

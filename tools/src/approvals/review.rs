@@ -11,7 +11,7 @@ use axolotl_common::{
     owners::{Share, check_succession},
     params::FixedParams,
     proposal::{approvers, describe, newly_barred},
-    registry_api::{ChangeReport, Review, SeatReport},
+    registry_api::{ChangeReport, RecordReview, SeatReport},
 };
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub(crate) struct Reviewed {
     /// The quorum once the record is in force.
     quorum: usize,
     warnings: Vec<String>,
-    pub(super) review: Review,
+    pub(super) review: RecordReview,
     #[serde(skip)]
     pub(super) chain: ChainRef,
     #[serde(skip)]
@@ -248,7 +248,7 @@ fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
     warnings
 }
 
-fn rule_warnings(review: &Review) -> Vec<String> {
+fn rule_warnings(review: &RecordReview) -> Vec<String> {
     let (kind, before) = (&review.signed.record.kind, review.params.newest());
     if matches!(kind, RecordKind::Fork(change) if change.fork().is_some()) {
         return vec!["a fork cannot be undone once its height has come".to_owned()];
@@ -265,7 +265,7 @@ fn rule_warnings(review: &Review) -> Vec<String> {
         .iter()
         .map(ToString::to_string)
         .collect();
-    if request.values.roles().is_some() {
+    if request.values.administrator_changes().is_some() {
         let effect = if before.permissions {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"
         } else {

@@ -14,7 +14,7 @@ use axolotl_common::{
     Epoch, EpochRecord, Signature,
     crypto::domain,
     registry_api::MAX_PEERS_DIRECTIVE_BYTES,
-    short_form::{ShortForm, Subject},
+    short_form::{ShortForm, ShortFormSubject},
 };
 use clap::Args;
 
@@ -70,7 +70,7 @@ fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
             .reserve_epoch(&args.key, &chain, record.number, record.hash(&chain))?;
     } else if bytes.starts_with(domain::SHORT) {
         let short = ShortForm::parse(bytes).context(unreadable)?;
-        if let Subject::Record(chain) = short.subject {
+        if let ShortFormSubject::Record(chain) = short.subject {
             args.records
                 .reserve_epoch(&args.key, &chain, Epoch(short.number), short.digest)?;
         }

@@ -545,7 +545,7 @@ impl Archiver {
         };
         show(catalog);
 
-        let before = catalog.packed(line).around(base.height());
+        let before = catalog.packed(line).range_containing(base.height());
         let stepped = packing::step(session, line, catalog, (base.height(), stored)).await;
         // Also after a failed step: an earlier release may have left packs that no manifest
         // records.
@@ -553,7 +553,7 @@ impl Archiver {
         show(catalog);
 
         // Older bases stay until the packs reach the newest one.
-        let after = catalog.packed(line).around(base.height());
+        let after = catalog.packed(line).range_containing(base.height());
         if after.map(|run| *run.start()) != before.map(|run| *run.start()) {
             session.retain(line);
         }
@@ -768,7 +768,7 @@ impl Archiver {
 
     fn known(&self, session: &Session) -> KnownArchive {
         KnownArchive {
-            place: self.job.place(),
+            location_hash: self.job.place(),
             key: session.archive.fingerprint(),
             supervised: self.job.args.supervised,
         }

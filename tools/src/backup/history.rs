@@ -64,13 +64,13 @@ impl Restorer {
             line,
         );
         history.spare_dir = spare_dir.map(Path::to_owned);
-        let found = missing.within(&history.holds());
+        let found = missing.intersection(&history.holds());
         if !found.is_empty() {
             output::note(&format!("Offering {found}, which no running node holds"));
         }
         let left = reader.serve(Box::new(history)).await?;
 
-        let max_pause = if left.within(&found).is_empty() {
+        let max_pause = if left.intersection(&found).is_empty() {
             MAX_PAUSE_IF_ABSENT
         } else {
             MAX_PAUSE_IF_LISTED

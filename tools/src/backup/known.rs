@@ -67,7 +67,7 @@ pub(super) async fn key_at(registry: &RegistryClient, place: Hash) -> anyhow::Re
     };
     Ok(known
         .iter()
-        .rfind(|archive| archive.place == place)
+        .rfind(|archive| archive.location_hash == place)
         .map(|archive| archive.key))
 }
 

@@ -80,7 +80,7 @@ pub(super) async fn step(
     let mut settled = catalog.packed(line);
     if next_step(&settled, heights).is_some() {
         // A block whose receipts no node has must not hold up the others.
-        settled = settled.with(
+        settled = settled.union(
             &HistoryReader::new(&session.registry, None)
                 .ask()
                 .await?

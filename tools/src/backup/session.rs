@@ -156,7 +156,7 @@ impl Session {
         loop {
             let found = Some(self.watch().look(status.epoch)?);
             let progress = ArchiveProgress {
-                found,
+                archive_end: found,
                 archive: Some(archive),
                 growing_timeline,
                 ..Default::default()

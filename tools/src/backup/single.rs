@@ -228,7 +228,7 @@ impl Single {
                 verify_epochs(&spec, &mut Throttled { file, cycle }).context(CHAIN)?;
             let mut timelines = Timelines::default();
             for signed in &records {
-                timelines.note(&spec.chain, &signed.record);
+                timelines.note_record(&spec.chain, &signed.record);
             }
 
             let verified = Verified {

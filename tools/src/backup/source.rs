@@ -156,7 +156,7 @@ pub(super) fn candidates(
     origin: Origin,
 ) -> Vec<NodeId> {
     if !state_only {
-        let is_whole = |source: &BackupSource| origin.holds_all(source.oldest_block);
+        let is_whole = |source: &BackupSource| origin.is_history_complete(source.oldest_block);
         if sources.iter().any(is_whole) {
             sources.retain(is_whole);
         }

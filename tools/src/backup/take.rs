@@ -88,7 +88,7 @@ impl Attempt<'_> {
         let spec = partial.read_genesis(partial.path().to_owned()).await?;
         let (has_key, appointment) = partial.verify_registry(&spec, password).map_err(|error| {
             match error.downcast_ref() {
-                Some(DecryptError::Password) => anyhow!(OTHER_PASSWORD),
+                Some(DecryptError::WrongPassword) => anyhow!(OTHER_PASSWORD),
                 _ => error,
             }
         })?;
@@ -122,7 +122,7 @@ impl Attempt<'_> {
                 summary,
             )
         };
-        if !self.options.state_only && !spec.origin().holds_all(manifest.oldest_block) {
+        if !self.options.state_only && !spec.origin().is_history_complete(manifest.oldest_block) {
             output::note(&format!(
                 "warning: {} has no blocks below {}, so the backup lacks them",
                 manifest.summary.source, manifest.oldest_block

@@ -99,7 +99,7 @@ impl StoredHistory for SnapshotBlocks {
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        self.holds.around(height)?;
+        self.holds.range_containing(height)?;
         if self
             .window
             .last_key_value()

@@ -111,7 +111,10 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         ParamsCommand::Cancel(args) => (args, None),
     };
     let operation = Operation::new(&flags, sources)?;
-    if let Some(roles) = request.as_ref().and_then(|request| request.values.roles()) {
+    if let Some(roles) = request
+        .as_ref()
+        .and_then(|request| request.values.administrator_changes())
+    {
         administrators::confirm(&operation, &roles, sources).await?;
     }
     let (decision, epoch) = send(&operation.registry, request.as_ref()).await?;
@@ -187,7 +190,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         .proposals
         .iter()
         .find(|proposal| proposal.epoch >= epoch);
-    if request.values.roles().is_some()
+    if request.values.administrator_changes().is_some()
         && own.is_none()
         && last.is_some_and(|last| last.state != ProposalState::InForce)
     {

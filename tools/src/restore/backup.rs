@@ -370,7 +370,7 @@ impl Backup {
                 let Position {
                     timelines, height, ..
                 } = &holdings.position;
-                (*height <= target && line.includes(timelines, *height)).then(|| Span {
+                (*height <= target && line.includes_state_of(timelines, *height)).then(|| Span {
                     end: holdings.position.clone(),
                     route: None,
                 })

@@ -91,7 +91,7 @@ impl StoredHistory for OfChain {
 
 /// Returns the run of `holds` that starts at `floor`. A block is proven by the one above it, so a node can fetch nothing below a gap.
 fn run_from(floor: Height, holds: &BlockRanges) -> BlockRanges {
-    let run = holds.around(floor);
+    let run = holds.range_containing(floor);
     run.map_or_else(BlockRanges::default, |run| {
         BlockRanges::of(floor, Height(*run.end()))
     })
@@ -105,11 +105,11 @@ struct Limited {
 
 impl StoredHistory for Limited {
     fn holds(&self) -> BlockRanges {
-        self.source.holds().within(&self.blocks)
+        self.source.holds().intersection(&self.blocks)
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        self.blocks.around(height)?;
+        self.blocks.range_containing(height)?;
         self.source.read(height)
     }
 }
@@ -246,7 +246,7 @@ impl Deferred {
         let available = if in_archives.contains(oldest) {
             in_archives
         } else {
-            in_archives.with(&Readable(files).open(restore).holds())
+            in_archives.union(&Readable(files).open(restore).holds())
         };
         Self {
             blocks: run_from(oldest, &available),
@@ -330,7 +330,7 @@ impl Pending {
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
         let (reader, promised) = (HistoryReader::new(registry, None), self.deferred.blocks);
         let missing = reader.ask().await?.missing;
-        let wanted = missing.within(&self.sources.holds());
+        let wanted = missing.intersection(&self.sources.holds());
         let left = match wanted.is_empty() {
             true => missing,
             false => {
@@ -340,13 +340,13 @@ impl Pending {
                 reader.serve(Box::new(self.sources)).await?
             }
         };
-        let lost = left.within(&promised);
+        let lost = left.intersection(&promised);
         ensure!(
             lost.is_empty(),
             "the backup could not supply {lost}. `axolotl snapshot serve` takes them from another backup or a node's data"
         );
         drop(self.work);
-        if let Some(floor) = promised.with(&wanted.without(&left)).first() {
+        if let Some(floor) = promised.union(&wanted.without(&left)).first() {
             output::note(&match await_nodes(registry, floor).await? {
                 true => format!("The old blocks are back, from block {floor} on."),
                 false => "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them".to_owned(),

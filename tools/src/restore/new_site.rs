@@ -141,7 +141,7 @@ impl NewSite<'_> {
         );
         match (
             check_restart(&spec.chain, &spec.authorities, signed),
-            &spec.authorities.offline,
+            &spec.authorities.offline_keys,
         ) {
             (Err(RestartFault::NotApproved), Some(offline)) => {
                 let genesis = staging.path().join(GENESIS);

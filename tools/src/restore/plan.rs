@@ -93,7 +93,11 @@ pub(super) fn cross_check(
         let base = (disk.position().height.next(), disk.position().epoch);
         let exposes = |vote: &SignedVote| {
             vote.vote.validator == disk.state.identity.public_key
-                && LogEnd { base, own: log.own }.lacks(vote)
+                && LogEnd {
+                    complete_from: base,
+                    highest_own_vote: log.own,
+                }
+                .lacks(vote)
         };
         if votes.iter().any(exposes) {
             disk.flaw = Some(Flaw::OldCopy);
@@ -137,7 +141,7 @@ pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> 
     let mut keys = BTreeSet::new();
     let is_on_line = |disk: &Disk| {
         end.timelines
-            .includes(&disk.position().timelines, disk.position().height)
+            .includes_state_of(&disk.position().timelines, disk.position().height)
     };
     disks
         .iter()

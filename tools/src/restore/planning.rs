@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{Branch, TimelineId};
 use axolotl_chain::Position;
 use axolotl_client::output;
-use axolotl_common::{Epoch, Frontier, Gap, Height};
+use axolotl_common::{Epoch, Frontier, FrontierGap, Height};
 
 use super::{
     RestoreArgs,
@@ -311,7 +311,7 @@ impl Candidates {
         for copy in self.on(id) {
             let is_contradicted = self
                 .on(id)
-                .any(|other| other.frontier().compare(&copy.frontier()) == Gap::Fork);
+                .any(|other| other.frontier().compare(&copy.frontier()) == FrontierGap::Fork);
             ensure!(
                 !is_contradicted,
                 "two copies have different blocks at height {}, so the chain was started from old copies of its disks; move those \
@@ -398,7 +398,7 @@ fn choose_procedure(
 
     // Sound survivors may hold the last certified block as a lock only.
     let needed = match certified.as_ref().map(Frontier::from) {
-        Some(proven) if proven.compare(&best.frontier()) == Gap::Epoch => proven.height,
+        Some(proven) if proven.compare(&best.frontier()) == FrontierGap::Epoch => proven.height,
         Some(proven) => Height(proven.height.0.saturating_sub(1)),
         None => Height(0),
     };
@@ -471,7 +471,7 @@ fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow:
     // A disk has the state at hand, whereas an archive has blocks to execute first.
     let disks = survey.disks.iter().chain(&survey.superseded);
     let ends_on_line = |disk: &&Disk| {
-        let last_shared = line.shared_with(&disk.position().timelines);
+        let last_shared = line.last_shared_height(&disk.position().timelines);
         last_shared.is_none_or(|last_shared| disk.position().height <= last_shared)
     };
     let on_line: Vec<&Disk> = disks.filter(ends_on_line).collect();
@@ -480,7 +480,7 @@ fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow:
         .filter(|disk| disk.position().height == target)
         .min_by_key(|disk| {
             // The disk of another restart from this block has the same state, but other records.
-            let is_of_other_restart = !line.includes(&disk.position().timelines, target);
+            let is_of_other_restart = !line.includes_state_of(&disk.position().timelines, target);
             (
                 is_of_other_restart,
                 Reverse(disk.position().epoch),

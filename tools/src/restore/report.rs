@@ -143,7 +143,7 @@ impl Report {
             finishes: plan.finishes,
             epoch: plan.epoch,
             offline_keys: match &survey.backup {
-                Some(backup) => backup.spec.authorities.offline.clone(),
+                Some(backup) => backup.spec.authorities.offline_keys.clone(),
                 None => survey
                     .disks
                     .iter()
@@ -218,7 +218,7 @@ impl Report {
     /// Describes the history of a restart, unless it is whole.
     fn history(&self) -> Option<String> {
         let oldest = self.oldest_block?;
-        if self.origin.holds_all(oldest) {
+        if self.origin.is_history_complete(oldest) {
             return None;
         }
 

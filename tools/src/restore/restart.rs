@@ -216,7 +216,7 @@ fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
     let old_store = survey.store_to_keep(&restore.plan.end);
     let accepted_before = old_store.map(|stored| stored.accepted_loss.blocks.clone());
     let still_lost =
-        below(restore.history.oldest_block()).within(&accepted_before.unwrap_or_default());
+        below(restore.history.oldest_block()).intersection(&accepted_before.unwrap_or_default());
 
     // Blocks that a surviving site was missing already must not be forgotten by its restart.
     let site_survives =
@@ -224,7 +224,7 @@ fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
     if site_survives {
         return still_lost;
     }
-    still_lost.with(&below(restore.history.floor()))
+    still_lost.union(&below(restore.history.floor()))
 }
 
 /// Writes the files from which each owner makes its own validator, or an operator a registry.

@@ -51,7 +51,7 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
         .contents
         .store
         .authority
-        .filter(|_| backup.spec.authorities.offline.is_some())
+        .filter(|_| backup.spec.authorities.offline_keys.is_some())
     {
         let generation = saved
             .contents

@@ -122,7 +122,7 @@ impl HistorySources {
     }
 
     fn add(&mut self, location: Location, blocks: &BlockRanges) {
-        let blocks = blocks.within(&BlockRanges::of(self.first, self.end));
+        let blocks = blocks.intersection(&BlockRanges::of(self.first, self.end));
         if blocks.is_empty() {
             return;
         }
@@ -154,7 +154,7 @@ impl HistorySources {
             None => archive,
         };
         self.add(location, &backup.history(&self.line).holds());
-        self.lost_packs = self.lost_packs.with(&backup.lost_packs(&self.line));
+        self.lost_packs = self.lost_packs.union(&backup.lost_packs(&self.line));
     }
 
     /// Adds a snapshot file that the command was not asked to restore, if it has missing blocks.
@@ -165,7 +165,7 @@ impl HistorySources {
         let manifest = path.parent().map(Single::at);
         let manifest = manifest.and_then(|single| single.manifest().ok());
         let listed = manifest.as_ref().map(|manifest| manifest.blocks());
-        let adds_nothing = listed.is_some_and(|listed| listed.within(&missing).is_empty());
+        let adds_nothing = listed.is_some_and(|listed| listed.intersection(&missing).is_empty());
         if missing.is_empty() || adds_nothing {
             return Ok(());
         }
@@ -195,19 +195,20 @@ impl HistorySources {
     /// Returns the blocks that survive below a gap, and cannot come back until that is filled.
     pub(super) fn stranded(&self) -> BlockRanges {
         let restorable = BlockRanges::of(self.oldest_block(), self.end);
-        self.copies().held().without(&restorable)
+        self.copies().held_blocks().without(&restorable)
     }
 
     /// Returns the blocks that an archive has lost, and that no other source has.
     pub(super) fn lost_from_archive(&self) -> BlockRanges {
         let planned = BlockRanges::of(self.first, self.end);
-        self.copies().missing(&self.lost_packs.within(&planned))
+        self.copies()
+            .missing(&self.lost_packs.intersection(&planned))
     }
 
     /// Returns the lowest block that any source has, or should have. The restored chain misses
     /// nothing below it.
     pub(super) fn floor(&self) -> Height {
-        let expected = self.stranded().with(&self.lost_from_archive());
+        let expected = self.stranded().union(&self.lost_from_archive());
         expected.first().unwrap_or(self.oldest_block())
     }
 }

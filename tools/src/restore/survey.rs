@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::Position;
 use axolotl_client::output;
-use axolotl_common::{CommitCertificate, Epoch, Gap, Hash, Origin, error_chain};
+use axolotl_common::{CommitCertificate, Epoch, FrontierGap, Hash, Origin, error_chain};
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::stored::Stored;
 use axolotl_registry_server::restored_from;
@@ -348,7 +348,7 @@ impl Survey {
             let position = disk.position();
             let differs_at_end = archived_end.is_some_and(|end| {
                 position.timelines == end.timelines
-                    && end.frontier().compare(&position.frontier()) == Gap::Fork
+                    && end.frontier().compare(&position.frontier()) == FrontierGap::Fork
             });
             let is_known = differs_at_end || (has_conflict && is_longer(disk));
             anyhow::Ok(is_known || archive.contradicts(position)?)

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
-use axolotl_consensus::{LossSign, SignedVote, agent::Unfitness, highest_votes};
+use axolotl_consensus::{LossEvidence, SignedVote, agent::Unfitness, highest_votes};
 use axolotl_files::At;
 use axolotl_large_genesis::staged::GENESIS_FILE;
 use axolotl_service::control_socket::{self, HOLDINGS};
@@ -111,17 +111,17 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         origin: chain.origin(),
         is_running: false,
         has_votes: previous.unfit.is_none()
-            && lost <= Some(LossSign::ShortLog)
+            && lost <= Some(LossEvidence::ShortLog)
             && startup.amnesia.seal < Some(head.validators.epoch())
             && has_readable_records(&directory),
-        offline_keys: chain.spec().authorities.offline.clone(),
+        offline_keys: chain.spec().authorities.offline_keys.clone(),
         appointment: last_change.and_then(|change| change.signed.appointment),
         log: Some(LogState {
-            reached: startup.reached,
-            own: startup.end.own,
+            reached: startup.highest_block_ever_held,
+            own: startup.log_end.highest_own_vote,
             is_short: lost.is_some(),
             has_conflict: matches!(previous.unfit, Some(Unfitness::Conflict { .. })),
-            seen: highest_votes(&previous.evidence.records)
+            seen: highest_votes(&previous.evidence.log_records)
                 .into_values()
                 .chain(certified)
                 .filter(|vote| vote.verify(&chain.spec().chain))

@@ -19,9 +19,9 @@ use axolotl_common::{
     Appointment, Epoch, Hash, Height, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
     owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession, complete_charter},
-    recovery::{RestartFault, old_validator, restart_record},
+    recovery::{RestartFault, find_reused_validator, restart_record},
     registry_api::EndorsementRequest,
-    short_form::Form,
+    short_form::SignatureForm,
 };
 use axolotl_genesis::read_validator;
 use axolotl_ledger::ChainSpec;
@@ -188,7 +188,9 @@ pub(crate) fn check_authority(
     key: PublicKey,
     appointment: Option<&Appointment>,
 ) -> anyhow::Result<()> {
-    let authority = spec.authorities.appointed(&spec.chain, owners, appointment);
+    let authority = spec
+        .authorities
+        .appointed_authority(&spec.chain, owners, appointment);
     ensure!(
         authority.is_some_and(|authority| authority.key == key),
         "{key} is not the authority key of this chain; name that key, or its appointment with --appointment"
@@ -223,7 +225,7 @@ impl Restart {
             "epoch {number}: it must be above {last}, by at most {MAX_EPOCH_STEP}"
         );
         check_members(&record)?;
-        if let Some(old) = old_validator(&record.members, &chain.sets()) {
+        if let Some(old) = find_reused_validator(&record.members, &chain.sets()) {
             bail!(RestartFault::OldValidator(old.node_id.clone()));
         }
         if let Some(ownership) = head.validators.ownership() {
@@ -245,7 +247,7 @@ impl Restart {
         );
         check_succession(&chain.spec().chain, &head.validators, &record)?;
         // The registry learns from this form which one the chain has.
-        let form = Form::short_if(chain.params()?.newest().short_signatures);
+        let form = SignatureForm::short_if(chain.params()?.newest().short_signatures);
         let message = record.signable(&chain.spec().chain).bytes(form);
         let signature = match key {
             AuthorityKey::Here(key) => key.sign(&message),
@@ -269,7 +271,7 @@ fn endorsed_seat(
         .filter(|endorsement| endorsement.node == member.public_key);
     let seat = own.find_map(|endorsement| {
         Some(OwnedSeat {
-            owner: ownership.owner_with(&endorsement.owner)?.name.clone(),
+            owner: ownership.owner_with_key(&endorsement.owner)?.name.clone(),
             tenure: Tenure::Endorsed(endorsement.signature),
         })
     });
@@ -342,7 +344,7 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
     create_exclusive(&args.file, text.as_bytes(), 0o644)?;
 
-    let offline = spec.authorities.offline.as_ref();
+    let offline = spec.authorities.offline_keys.as_ref();
     let missing = offline.map_or(0, |offline| offline.threshold);
     let seats = head
         .validators

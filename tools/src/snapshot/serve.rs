@@ -117,7 +117,7 @@ async fn open(
     let survey = move || {
         let mut holds = BlockRanges::default();
         let read = stream(&mut |run| {
-            holds = holds.with(&run.iter().map(|block| block.proof.height()).collect());
+            holds = holds.union(&run.iter().map(|block| block.proof.height()).collect());
             counted.is_none()
         });
         if let Some((older, top)) = counted.zip(holds.last()) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use axolotl_chain::{Chain, GenesisState, RawBlock, rewind_chain};
 use axolotl_client::output;
-use axolotl_consensus::{Resume, Startup};
+use axolotl_consensus::{StartupAction, StartupDecision};
 use axolotl_engine::engine::{PreviousRun, repair_from_log};
 use axolotl_storage::{Access, ConsensusLog, DataDir, DataDirError};
 
@@ -32,7 +32,7 @@ pub(crate) struct StoppedNode {
     pub(crate) chain: Chain,
     pub(crate) previous: PreviousRun,
     /// What the node would decide then.
-    pub(crate) startup: Startup,
+    pub(crate) startup: StartupDecision,
 }
 
 impl StoppedNode {
@@ -54,12 +54,12 @@ impl StoppedNode {
         repair_from_log(&chain, &directory.consensus_dir())?;
         let (mut previous, mut startup) = regain(&directory, &chain)?;
         if chain.repairs().has_lost_head() {
-            let reached = startup.reached;
+            let reached = startup.highest_block_ever_held;
             chain = rewind_chain(chain, &accounts)?;
             (previous, startup) = regain(&directory, &chain)?;
-            startup.reached = reached;
+            startup.highest_block_ever_held = reached;
         }
-        let (head, reached) = (chain.head().height(), startup.reached);
+        let (head, reached) = (chain.head().height(), startup.highest_block_ever_held);
         if head < reached {
             output::note(&format!(
                 "warning: the blocks above {head} are damaged on this node, which had {reached}; its chain ends at block {head}"
@@ -102,7 +102,7 @@ fn lock(data_dir: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DataDir> 
 }
 
 /// Takes lost blocks from the consensus log, as the node would at its start.
-fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, Startup)> {
+fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, StartupDecision)> {
     let previous = PreviousRun::read(
         directory,
         &ConsensusLog::inspect(&directory.consensus_dir())?,
@@ -110,15 +110,15 @@ fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, St
     )?;
     loop {
         let startup = previous.decide(chain);
-        match startup.resume {
-            Resume::Store { proof, bytes } if !chain.lacks_state() => {
+        match startup.action {
+            StartupAction::StoreBlock { proof, bytes } if !chain.lacks_state() => {
                 chain.importer().replay(&[RawBlock {
                     records: Vec::new(),
                     block: bytes.into(),
                     proof,
                 }])?;
             }
-            Resume::Activate(record) if !chain.lacks_state() => {
+            StartupAction::ActivateRecord(record) if !chain.lacks_state() => {
                 chain.recovery().activate(&record, None)?;
             }
             _ => return Ok((previous, startup)),

@@ -4,7 +4,7 @@ pub(crate) mod support;
 use axolotl_chain::{RecordError, SnapshotFileError};
 use axolotl_common::{
     Height, Member, NodeId, Origin, SignedRecord,
-    recovery::{Misplaced, RestartFault, Void},
+    recovery::{InvalidRecord, RecordRejection, RestartFault},
 };
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 
@@ -277,7 +277,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     // The second holder has lost the key.
     for seed in [HOLDERS[0], HOLDERS[2]] {
         let error = apply().unwrap_err();
-        let Some(RecordError::Misplaced(Misplaced::Void(Void::Restart(why)))) =
+        let Some(RecordError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(why)))) =
             error.downcast_ref()
         else {
             panic!("{error:?}");

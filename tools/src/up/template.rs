@@ -5,7 +5,7 @@ use std::{fs, io::ErrorKind, os::unix::fs::FileTypeExt, path::Path, time::Durati
 
 use anyhow::ensure;
 use axolotl_client::output;
-use axolotl_common::genesis::{DEV_CHAIN_ID, Difference, GenesisDocument};
+use axolotl_common::genesis::{DEV_CHAIN_ID, GenesisDifference, GenesisDocument};
 use axolotl_files::{copy_text, create_private_dir};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{
@@ -112,7 +112,7 @@ pub(super) fn check(
         }
         let template = read_template(file)?;
         compare(file, &template, chain)?;
-        if chain.is_some_and(|chain| template.template.fixes_fee_unlike(chain)) {
+        if chain.is_some_and(|chain| template.template.has_fixed_fee_that_chain_lacks(chain)) {
             args.note(
                 "warning: the template's fixed fee has no effect on this chain, which was created without it; \
                  `axolotl params set max-base-fee-multiple=1` sets it",
@@ -148,7 +148,7 @@ pub(super) fn compare(
         "{}: the chain here was created from a different genesis ({}); omit --genesis, or choose \
              another --home, --port and --registry-port for a second chain",
         file.display(),
-        Difference::summary(&differences)
+        GenesisDifference::summary(&differences)
     );
     Ok(())
 }

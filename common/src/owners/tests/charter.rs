@@ -36,7 +36,7 @@ fn appoint(under: &EpochRecord, generation: u64, owners: &[u8]) -> Appointment {
 
 fn holds(under: &EpochRecord, appointment: &Appointment) -> bool {
     authorities()
-        .appointed(&CHAIN, under.ownership.as_deref(), Some(appointment))
+        .appointed_authority(&CHAIN, under.ownership.as_deref(), Some(appointment))
         .is_some()
 }
 
@@ -71,7 +71,7 @@ fn with_offline_keys_an_appointment_needs_both_the_owners_and_the_key_holders() 
         }),
     );
     let authorities = Authorities {
-        offline,
+        offline_keys: offline,
         ..authorities()
     };
     for (owners, holder, is_valid) in [
@@ -85,7 +85,7 @@ fn with_offline_keys_an_appointment_needs_both_the_owners_and_the_key_holders() 
             .push(Approval::new(&CHAIN, &appointment.decision(), &key(holder)));
         assert_eq!(
             authorities
-                .appointed(&CHAIN, old.ownership.as_deref(), Some(&appointment))
+                .appointed_authority(&CHAIN, old.ownership.as_deref(), Some(&appointment))
                 .is_some(),
             is_valid
         );
@@ -180,9 +180,11 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
         id: StartId([1; 16]),
     });
     let appointment = appoint(&old, 1, &[1, 2, 3]);
-    let before = Promises::default().meet(&[start(1)], false).unwrap();
+    let before = Promises::default()
+        .accept_registry(&[start(1)], false)
+        .unwrap();
     let bound = before
-        .meet_under(
+        .accept_registry_under_mandate(
             Mandate::of(appointment.authority(), &set(&old)),
             &[start(9)],
             true,
@@ -192,9 +194,9 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
         set(&rekeyed(&old, 5, None)),
         set(&rekeyed(&old, 5, Some(&appointment))),
     );
-    assert_eq!(bound.in_force(&changed, Some(Epoch(0))), bound);
+    assert_eq!(bound.still_binding(&changed, Some(Epoch(0))), bound);
     assert_eq!(
-        bound.in_force(&anchored, Some(Epoch(1))),
+        bound.still_binding(&anchored, Some(Epoch(1))),
         Promises {
             provisional: None,
             ..bound
@@ -202,8 +204,8 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
     );
     // The node has never met the later owners' appointee, who must still be able to take over.
     let later = set(&rekeyed(&old, 5, Some(&appoint(&old, 2, &[1, 2, 3]))));
-    assert_eq!(bound.in_force(&later, Some(Epoch(1))), before);
-    assert_eq!(bound.in_force(&changed, Some(Epoch(1))), before);
+    assert_eq!(bound.still_binding(&later, Some(Epoch(1))), before);
+    assert_eq!(bound.still_binding(&changed, Some(Epoch(1))), before);
 
     assert_eq!(
         decode_promises(&borsh::to_vec(&bound).unwrap()).unwrap(),
@@ -307,7 +309,7 @@ fn a_revocation_bars_a_node_only_if_it_belonged_to_the_revoking_owner() {
         .push(Revocation::new(&CHAIN, node, &owner_key(1)));
     let holders = [Some(name(1)), Some(name(2)), None];
     assert_eq!(
-        holders.map(|holder| owned(&mut record).bars(&node, holder.as_ref())),
+        holders.map(|holder| owned(&mut record).is_barred(&node, holder.as_ref())),
         [true, false, false]
     );
 }

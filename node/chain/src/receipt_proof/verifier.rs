@@ -184,7 +184,7 @@ impl Walk {
         if has_record(&block.header)
             && !carried
                 .as_ref()
-                .is_some_and(|signed| view.has_seen(&signed.record))
+                .is_some_and(|signed| view.has_applied(&signed.record))
         {
             return Err(ProofError::StrayRecord(height));
         }

@@ -4,7 +4,7 @@ use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
     Approval, BlockProof, Decision, Epoch, EpochRecord, Hash, Height, Member, OfflineKeys,
     membership::RecordKind,
-    recovery::{Misplaced, StatedLock, Void},
+    recovery::{InvalidRecord, RecordRejection, StatedLock},
 };
 use axolotl_ledger::{Block, Unlimited, block::encode_record};
 
@@ -44,9 +44,9 @@ fn locked(chain: &Chain, requests: Vec<Bytes>, carries: Option<Epoch>) -> (Bytes
 }
 
 /// Why a record or draft has no place.
-fn misplaced<T: std::fmt::Debug>(outcome: Result<T, RecordError>) -> Misplaced {
+fn misplaced<T: std::fmt::Debug>(outcome: Result<T, RecordError>) -> RecordRejection {
     match outcome {
-        Err(RecordError::Misplaced(why)) => why,
+        Err(RecordError::Rejected(why)) => why,
         other => panic!("{other:?}"),
     }
 }
@@ -170,7 +170,7 @@ fn what_is_staged_is_durable_and_not_to_be_seen() {
     assert_eq!(chain.recovery().staged().as_deref(), Some(&expected));
 
     let lower = misplaced(chain.recovery().stage(ballot(2), &draft, Some(&block)));
-    assert_eq!(lower, Void::Ballot(ballot(3)).into());
+    assert_eq!(lower, InvalidRecord::HigherBallotStaged(ballot(3)).into());
     // Another draft takes its place under an equal or a higher ballot.
     let other = two_survive(&chain, 6, None);
     for attempt in [3, 4] {
@@ -198,7 +198,7 @@ fn an_adopted_block_is_final_by_its_record() {
         if given {
             let behind = misplaced(chain.recovery().activate(&record, None));
             let (base, head) = (Height(4), Height(3));
-            assert_eq!(behind, Misplaced::Behind { base, head });
+            assert_eq!(behind, RecordRejection::ChainBehind { base, head });
         } else {
             chain
                 .recovery()
@@ -420,14 +420,20 @@ fn the_planned_record_of_an_adopted_block_is_the_one_that_is_succeeded() {
     ] {
         let refused = stage(&wrong);
         assert!(
-            matches!(refused, Err(RecordError::Misplaced(Misplaced::Void(_)))),
+            matches!(
+                refused,
+                Err(RecordError::Rejected(RecordRejection::Invalid(_)))
+            ),
             "{refused:?}"
         );
     }
     for wrong in [of(&silent, old, 5), of(&silent, planned, 5)] {
         let refused = stage(&wrong);
         assert!(
-            matches!(refused, Err(RecordError::Misplaced(Misplaced::Block(_)))),
+            matches!(
+                refused,
+                Err(RecordError::Rejected(RecordRejection::AdoptedBlock(_)))
+            ),
             "{refused:?}"
         );
     }
@@ -520,7 +526,7 @@ fn a_forced_record_rests_on_one_survivor() {
         forced(&[1], &[1, 5]),
     ] {
         let refused = misplaced(chain.recovery().activate(&wrong, None));
-        assert!(matches!(refused, Misplaced::Void(_)), "{refused}");
+        assert!(matches!(refused, RecordRejection::Invalid(_)), "{refused}");
     }
     let forced = forced(&[1], &[1, 5, 6]);
     activated(chain.recovery().activate(&forced, None));
@@ -537,7 +543,7 @@ fn a_forced_record_rests_on_one_survivor() {
 fn a_forced_record_needs_the_holders_of_the_offline_keys() {
     let dir = tempfile::tempdir().unwrap();
     let (mut spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
-    Arc::get_mut(&mut spec).unwrap().authorities.offline = Some(OfflineKeys {
+    Arc::get_mut(&mut spec).unwrap().authorities.offline_keys = Some(OfflineKeys {
         keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
         threshold: 2,
     });
@@ -562,7 +568,10 @@ fn a_forced_record_needs_the_holders_of_the_offline_keys() {
     for approval in few {
         record.approvals.push(approval);
         let refused = misplaced(chain.recovery().activate(&record, None));
-        let expected = matches!(refused, Misplaced::Void(Void::NotAccepted { .. }));
+        let expected = matches!(
+            refused,
+            RecordRejection::Invalid(InvalidRecord::DataLossNotAccepted { .. })
+        );
         assert!(expected, "{refused}");
     }
     record.approvals.push(approval(92, epoch));

@@ -3,7 +3,7 @@ use std::path::Path;
 use axolotl_common::{
     Epoch, EpochRecord, Hash, Height,
     membership::RecordKind,
-    recovery::{Misplaced, RestartFault, Void, restart_record},
+    recovery::{InvalidRecord, RecordRejection, RestartFault, restart_record},
 };
 use axolotl_ledger::{block::encode_record, failures::Failure};
 
@@ -172,7 +172,7 @@ fn a_stream_keeps_its_checkpoint_while_the_chain_grows() {
 
 fn refused(outcome: Result<Activated, RecordError>) -> RestartFault {
     match outcome {
-        Err(RecordError::Misplaced(Misplaced::Void(Void::Restart(why)))) => why,
+        Err(RecordError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(why)))) => why,
         other => panic!("{other:?}"),
     }
 }
@@ -219,7 +219,7 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
     // The old validators are back, and their chain goes on: it neither follows nor stops.
     grow_by(&old, 13, &[1, 2, 5]);
     let why = refused(old.recovery().activate(&record, None));
-    assert_eq!(why, RestartFault::ChainGoesOn);
+    assert_eq!(why, RestartFault::ChainHasContinued);
 }
 
 #[test]

@@ -8,72 +8,72 @@ use axolotl_common::{
 };
 use bytes::Bytes;
 
-use super::{input::Ticket, outcome::DirectiveAnswer};
+use super::{input::ReplyTicket, outcome::DirectiveAnswer};
 
 /// An effect of the agent. It shares one ordered list with the driver's effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentEffect {
     /// Store the promises to registries durably. The effects after this one may be performed only
     /// once the write has succeeded. If it fails, the process must exit.
-    Persist(Promises),
+    PersistPromises(Promises),
     /// Answer a directive.
-    Answer {
+    AnswerDirective {
         /// The caller that waits for the answer.
-        reply: Ticket,
+        ticket: ReplyTicket,
         /// The answer.
         answer: Box<DirectiveAnswer>,
     },
     /// Report to the gossip layer what it should do with a record that a peer sent.
-    Judge {
+    ReportJudgement {
         /// The caller that waits for the judgement.
-        token: Ticket,
+        ticket: ReplyTicket,
         /// The judgement.
-        judgement: Judgement,
+        judgement: GossipJudgement,
     },
     /// Durably store a draft and the block that it adopts. The result comes back as
-    /// [`Notice::Staged`](super::Notice::Staged).
-    Stage {
+    /// [`Notice::StagingFinished`](super::Notice::StagingFinished).
+    StageDraft {
         /// Identifies the task in the result.
-        task: u64,
+        task_id: u64,
         /// The ballot of the directive.
         ballot: Ballot,
         /// The draft.
         draft: Arc<EpochRecord>,
         /// The adopted block, if this node has it.
-        block: Option<Bytes>,
+        adopted_block: Option<Bytes>,
         /// The time until the task [times out](super::DirectiveError::Late).
-        within: Duration,
+        time_left: Duration,
     },
     /// Put a recovery record into force. The result comes back as
-    /// [`Notice::Activated`](super::Notice::Activated).
-    Activate {
+    /// [`Notice::ActivationFinished`](super::Notice::ActivationFinished).
+    ActivateRecord {
         /// Identifies the task in the result.
-        task: u64,
+        task_id: u64,
         /// The record.
         record: Arc<SignedRecord>,
         /// The adopted block, if this node has it.
-        block: Option<Bytes>,
+        adopted_block: Option<Bytes>,
         /// The time until the task [times out](super::DirectiveError::Late).
-        within: Duration,
+        time_left: Duration,
     },
     /// Ask peers for an adopted block that is not in the chain yet. A peer has the block if it is
     /// locked on it or has staged it. The result comes back as
-    /// [`Notice::Fetched`](super::Notice::Fetched) or
-    /// [`Notice::Failed`](super::Notice::Failed).
-    Fetch {
+    /// [`Notice::BlockFetched`](super::Notice::BlockFetched) or
+    /// [`Notice::TaskFailed`](super::Notice::TaskFailed).
+    FetchBlock {
         /// Identifies the task in the result.
-        task: u64,
+        task_id: u64,
         /// The hash of the block.
-        block: Hash,
+        block_hash: Hash,
         /// The peers that should have the block. They are asked first.
         holders: Vec<PublicKey>,
         /// The time until the task [times out](super::DirectiveError::Late).
-        within: Duration,
+        time_left: Duration,
     },
     /// Send a record to all peers.
-    PassOn(Arc<SignedRecord>),
+    GossipRecord(Arc<SignedRecord>),
     /// List the authority's key as misbehaving: it signed a record that no correct registry would.
-    AuthorityAtFault {
+    ReportAuthorityFault {
         /// The authority's key.
         authority: PublicKey,
         /// The number of the record.
@@ -104,7 +104,7 @@ impl AuthorityFault {
 
 /// What the gossip layer should do with a record that a peer sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Judgement {
+pub enum GossipJudgement {
     /// The record is new and valid, and may be forwarded.
     Accept,
     /// The record is of no use to this node, but the peer is not to blame.

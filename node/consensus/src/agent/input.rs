@@ -6,7 +6,7 @@ use axolotl_common::{
     Approval, Epoch, EpochRecord, ForkSchedule, Hash, Height, Mandate, ParamsSchedule, PublicKey,
     SignedRecord, ValidatorSet,
     membership::RecordKind,
-    recovery::{Misplaced, Promises, Sets, is_binding},
+    recovery::{Promises, RecordRejection, ValidatorSets, is_staged_draft_binding},
     registry_api::{Directive, StagedDraft},
 };
 use bytes::Bytes;
@@ -17,78 +17,78 @@ use crate::driver::StatedHead;
 /// Identifies a caller that waits for the agent's reply. The shell that performs the agent's
 /// effects chooses the number, and the agent returns it with the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
+pub struct ReplyTicket(pub u64);
 
 /// An event for the agent, with the state of the node at that moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentInput {
     /// The state of the node.
-    pub situation: Situation,
+    pub node_view: LocalView,
     /// The event to handle.
-    pub notice: Notice,
+    pub event: AgentEvent,
 }
 
 /// A node's view of its disk, its chain and its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Situation {
+pub struct LocalView {
     /// The promises to registries as they are on disk. Some may have lapsed: see
     /// [`Self::binding_promises`].
-    pub promises: Promises,
+    pub stored_promises: Promises,
     /// The authority whose directives this node has obeyed.
     pub mandate: Mandate,
     /// The highest generation of any authority that has signed a record in the chain.
-    pub final_generation: u64,
+    pub highest_generation_in_chain: u64,
     /// The last block of the chain.
     pub head: StatedHead,
     /// The validators of the next block.
     pub validators: Arc<ValidatorSet>,
     /// The validator sets of the most recent epochs, including the epoch in force.
-    pub sets: Arc<Sets>,
+    pub validator_sets: Arc<ValidatorSets>,
     /// The newest recovery record in the chain.
-    pub newest: Option<Arc<SignedRecord>>,
+    pub newest_recovery_record: Option<Arc<SignedRecord>>,
     /// The draft that this node has staged.
-    pub staged: Option<StagedDraft>,
+    pub staged_draft: Option<StagedDraft>,
     /// The block that the staged draft adopts, unless the chain already contains it.
     pub staged_block: Option<Bytes>,
     /// Why this volume must not vote, if the shell has found a reason. The driver reports the
     /// reasons that it finds in the consensus log separately.
-    pub unfit: Option<Unfitness>,
+    pub volume_unfitness: Option<Unfitness>,
     /// Whether the data directory has vanished. The node keeps voting, but cannot promise anything
     /// that must outlast its process.
-    pub data_lost: bool,
+    pub is_data_lost: bool,
     /// The fork that the chain follows, and any that it has scheduled.
     pub forks: ForkSchedule,
     /// The parameters that the chain follows, and any that it has scheduled.
     pub params: ParamsSchedule,
     /// Whether permissions are enabled, and their administrators have not agreed that a record may
     /// replace them.
-    pub fixed_administrators: bool,
+    pub has_fixed_administrators: bool,
     /// The connected peers whose status is known.
-    pub peers: Vec<PeerSeen>,
+    pub connected_peers: Vec<ConnectedPeer>,
     /// The peers that closed a working connection and that no redial has reached, each with the
     /// time since the close. A connection that timed out does not count as closed.
-    pub closed: Vec<(PublicKey, Duration)>,
+    pub closed_connections: Vec<(PublicKey, Duration)>,
     /// The time since the process started.
-    pub running: Duration,
+    pub uptime: Duration,
     /// The time since votes last decided a block in this process.
-    pub decided: Option<Duration>,
+    pub time_since_last_decision: Option<Duration>,
 }
 
-impl Situation {
+impl LocalView {
     /// Returns the lowest generation of an authority for whose changes this node still votes.
     ///
     /// A takeover is judged by the generation of the mandate alone, not by this one. Otherwise a
     /// record that becomes final in the meantime could vouch for another authority's directive.
     pub fn obeyed_generation(&self) -> u64 {
         self.mandate
-            .lowest_obeyed(&self.validators, self.head_certificate_epoch())
-            .max(self.final_generation)
+            .lowest_obeyed_generation(&self.validators, self.head_certificate_epoch())
+            .max(self.highest_generation_in_chain)
     }
 
     /// Returns the stored promises without those that have lapsed.
     pub fn binding_promises(&self) -> Promises {
-        self.promises
-            .in_force(&self.validators, self.head_certificate_epoch())
+        self.stored_promises
+            .still_binding(&self.validators, self.head_certificate_epoch())
     }
 
     fn head_certificate_epoch(&self) -> Option<Epoch> {
@@ -99,12 +99,12 @@ impl Situation {
     ///
     /// Under the Byzantine fault model a node acknowledges only one draft for a lost epoch, because
     /// the registry may have signed the first draft and shown that record only to other nodes.
-    pub(super) fn binding_draft(&self, draft: &EpochRecord) -> Option<&EpochRecord> {
-        let staged = &*self.staged.as_ref()?.draft;
+    pub(super) fn conflicting_staged_draft(&self, draft: &EpochRecord) -> Option<&EpochRecord> {
+        let staged = &*self.staged_draft.as_ref()?.draft;
 
         // A draft no longer binds the node once the chain has grown past the draft's base.
-        let is_still_binding =
-            is_binding(&self.validators, staged) && staged.base_height >= self.head.height;
+        let is_still_binding = is_staged_draft_binding(&self.validators, staged)
+            && staged.base_height >= self.head.height;
 
         let may_replace_staged = match draft.kind {
             // A forced draft needs the same predecessor and no lower base, so that it binds the
@@ -119,21 +119,21 @@ impl Situation {
     }
 
     /// Returns the staged block, if it has this hash.
-    pub(super) fn staged_block(&self, hash: Hash) -> Option<&Bytes> {
-        let handover = self.staged.as_ref()?.draft.handover.as_deref()?;
+    pub(super) fn staged_block_with_hash(&self, hash: Hash) -> Option<&Bytes> {
+        let handover = self.staged_draft.as_ref()?.draft.handover.as_deref()?;
         self.staged_block.as_ref().filter(|_| handover.base == hash)
     }
 
     /// Returns the record of the epoch in force, if it is a recovery record.
-    pub(super) fn recovery_in_force(&self) -> Option<&Arc<SignedRecord>> {
-        let newest = self.newest.as_ref()?;
+    pub(super) fn recovery_record_in_force(&self) -> Option<&Arc<SignedRecord>> {
+        let newest = self.newest_recovery_record.as_ref()?;
         (newest.record.number == self.validators.epoch()).then_some(newest)
     }
 }
 
 /// The last status that a connected peer has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerSeen {
+pub struct ConnectedPeer {
     /// The peer's key.
     pub key: PublicKey,
     /// The height of the peer's head.
@@ -141,82 +141,82 @@ pub struct PeerSeen {
     /// The epoch in force at that height.
     pub epoch: Epoch,
     /// The highest epoch that the peer has sealed. A seal covers all earlier epochs too.
-    pub sealed: Option<Epoch>,
+    pub sealed_epoch: Option<Epoch>,
     /// Whether the peer must not vote.
-    pub unfit: bool,
+    pub is_unfit: bool,
 }
 
 /// The result of activating a record successfully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Activation {
+pub enum ActivationOutcome {
     /// This activation put the record into force.
-    Now,
+    NewlyInForce,
     /// The record had already taken force.
-    Before,
+    AlreadyInForce,
 }
 
 /// An event that the agent handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum AgentEvent {
     /// The registry sent a directive. The agent replies with
-    /// [`AgentEffect::Answer`](super::AgentEffect::Answer).
+    /// [`AgentEffect::AnswerDirective`](super::AgentEffect::AnswerDirective).
     Directive {
         /// The directive.
         directive: Box<Directive>,
         /// The caller that waits for the answer.
-        reply: Ticket,
+        ticket: ReplyTicket,
     },
     /// A peer gossiped a record. The agent replies with
-    /// [`AgentEffect::Judge`](super::AgentEffect::Judge).
-    Gossip {
+    /// [`AgentEffect::ReportJudgement`](super::AgentEffect::ReportJudgement).
+    RecordGossiped {
         /// The peer.
         from: PublicKey,
         /// The record, which has not been verified.
         record: Box<SignedRecord>,
         /// The caller that waits for the judgement.
-        token: Ticket,
+        ticket: ReplyTicket,
     },
     /// Approvals of a pending record arrived.
-    Approved {
+    ApprovalsReceived {
         /// The hash of the record.
-        record: Hash,
+        record_hash: Hash,
         /// The approvals. Invalid ones are ignored.
         approvals: Vec<Approval>,
     },
-    /// The result of [`AgentEffect::Stage`](super::AgentEffect::Stage).
-    Staged {
+    /// The result of [`AgentEffect::StageDraft`](super::AgentEffect::StageDraft).
+    StagingFinished {
         /// The task that requested the effect.
-        task: u64,
+        task_id: u64,
         /// `Ok` if the draft is durably staged, or why it does not fit this node's chain.
-        outcome: Result<(), Misplaced>,
+        outcome: Result<(), RecordRejection>,
     },
-    /// The result of [`AgentEffect::Activate`](super::AgentEffect::Activate).
-    Activated {
+    /// The result of [`AgentEffect::ActivateRecord`](super::AgentEffect::ActivateRecord).
+    ActivationFinished {
         /// The task that requested the effect.
-        task: u64,
+        task_id: u64,
         /// `Ok` if the record has taken force, or why it does not fit this node's chain.
-        outcome: Result<Activation, Misplaced>,
+        outcome: Result<ActivationOutcome, RecordRejection>,
     },
-    /// A peer sent the block that [`AgentEffect::Fetch`](super::AgentEffect::Fetch) asked for.
-    Fetched {
+    /// A peer sent the block that [`AgentEffect::FetchBlock`](super::AgentEffect::FetchBlock) asked for.
+    BlockFetched {
         /// The task that requested the effect.
-        task: u64,
+        task_id: u64,
         /// The encoded block, which has the requested hash.
         block: Bytes,
     },
     /// An effect of a task failed, through no fault of the draft, the record or the block.
-    Failed {
+    TaskFailed {
         /// The task that requested the effect.
-        task: u64,
-        /// [`DirectiveError::BlockMissing`], [`DirectiveError::Late`] or
+        task_id: u64,
+        /// [`DirectiveError::BlockMissing`], [`DirectiveError::TimedOut`] or
         /// [`DirectiveError::Stopping`].
-        why: DirectiveError,
+        error: DirectiveError,
     },
     /// The chain has a new head, or another epoch is in force at its head. This matters only while
     /// a record is [pending](crate::Validator::pending).
-    Head,
+    HeadChanged,
     /// A peer connected, and may lack a record.
-    Connected,
+    PeerConnected,
     /// The time returned by [`Validator::wakes_at`](crate::Validator::wakes_at) has come.
     Wake,
 }

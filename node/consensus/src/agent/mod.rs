@@ -60,13 +60,13 @@ use axolotl_common::{
 };
 use bytes::Bytes;
 
-pub(crate) use self::survivor::{SealVeto, unfitness};
+pub(crate) use self::survivor::{VetoTiming, unfitness};
 pub use self::{
-    effect::{AgentEffect, AuthorityFault, Judgement},
-    input::{Activation, AgentInput, Notice, PeerSeen, Situation, Ticket},
-    outcome::{DirectiveAnswer, DirectiveDone, DirectiveError, Repeat, Unfitness},
+    effect::{AgentEffect, AuthorityFault, GossipJudgement},
+    input::{ActivationOutcome, AgentEvent, AgentInput, ConnectedPeer, LocalView, ReplyTicket},
+    outcome::{DirectiveAnswer, DirectiveError, DirectiveSuccess, ResendSubject, Unfitness},
 };
-use self::{relay::Relay, task::Tasks, turn::Turn};
+use self::{relay::ResendSchedule, task::TaskSlot, turn::AgentTurn};
 use crate::{
     driver::Driver, effect::Effect, input::Now, pending::PendingRecords, seats::SeatRules,
 };
@@ -78,9 +78,9 @@ pub struct AgentConfig {
     /// must not vote with it.
     pub identity: KeyPair,
     /// The chain's rules for changes of the validator set.
-    pub seats: SeatRules,
+    pub seat_rules: SeatRules,
     /// Returns the planned record that an encoded block carries, if there is one.
-    pub carries: fn(&[u8]) -> Option<SignedRecord>,
+    pub planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
 }
 
 impl AgentConfig {
@@ -89,9 +89,9 @@ impl AgentConfig {
     ///
     /// # Errors
     /// Returns why the registry is refused.
-    pub fn meet(
+    pub fn promises_after_meeting(
         &self,
-        node_view: &Situation,
+        node_view: &LocalView,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Promises, PromiseRefusal> {
@@ -99,12 +99,12 @@ impl AgentConfig {
 
         // The rules for a takeover depend on who can replace the authority: the holders of offline
         // keys, the owners under their charter, or nobody.
-        if self.seats.authorities.offline.is_some() {
-            promises.meet_appointed(node_view.mandate, starts, take_over)
+        if self.seat_rules.authorities.offline_keys.is_some() {
+            promises.accept_registry_with_offline_keys(node_view.mandate, starts, take_over)
         } else if node_view.validators.charter().is_some() {
-            promises.meet_under(node_view.mandate, starts, take_over)
+            promises.accept_registry_under_mandate(node_view.mandate, starts, take_over)
         } else {
-            promises.meet(starts, take_over)
+            promises.accept_registry(starts, take_over)
         }
     }
 }
@@ -114,8 +114,8 @@ impl AgentConfig {
 pub(crate) struct Agent {
     config: AgentConfig,
     chain: ChainRef,
-    tasks: Tasks,
-    relay: Relay,
+    task_slot: TaskSlot,
+    resend_schedule: ResendSchedule,
 }
 
 impl Agent {
@@ -123,8 +123,8 @@ impl Agent {
         Self {
             config,
             chain,
-            tasks: Tasks::default(),
-            relay: Relay::default(),
+            task_slot: TaskSlot::default(),
+            resend_schedule: ResendSchedule::default(),
         }
     }
 
@@ -136,13 +136,15 @@ impl Agent {
         &self.chain
     }
 
-    /// Returns the time at which the agent next needs a [`Notice::Wake`].
+    /// Returns the time at which the agent next needs a [`AgentEvent::Wake`].
     pub(crate) fn wakes_at(&self, pending: &PendingRecords) -> Now {
         let has_pending_record = pending.newest().is_some();
         if has_pending_record {
-            self.relay.review.min(self.relay.in_force)
+            self.resend_schedule
+                .review_pending_at
+                .min(self.resend_schedule.check_peers_at)
         } else {
-            self.relay.in_force
+            self.resend_schedule.check_peers_at
         }
     }
 
@@ -153,30 +155,34 @@ impl Agent {
         pending: &mut PendingRecords,
         now: Now,
         input: AgentInput,
-        veto_timing: SealVeto,
+        veto_timing: VetoTiming,
     ) -> Vec<Effect> {
-        let mut turn = Turn {
+        let mut turn = AgentTurn {
             now,
-            promises: input.situation.binding_promises(),
-            situation: &input.situation,
+            promises: input.node_view.binding_promises(),
+            node_view: &input.node_view,
             config: &self.config,
             chain: &self.chain,
-            seal_veto: veto_timing,
-            tasks: &mut self.tasks,
-            relay: &mut self.relay,
+            veto_timing,
+            task_slot: &mut self.task_slot,
+            resend_schedule: &mut self.resend_schedule,
             driver,
-            pending,
-            out: Vec::new(),
+            pending_records: pending,
+            effects: Vec::new(),
         };
 
-        turn.take(input.notice);
-        turn.out
+        turn.handle_event(input.event);
+        turn.effects
     }
 }
 
 /// Returns the block with this hash if this node is locked on it or has staged it. Such a block is
 /// not in the chain yet, so sync cannot provide it.
-pub(crate) fn block_at_hand(driver: &Driver, node_view: &Situation, hash: Hash) -> Option<Bytes> {
+pub(crate) fn locked_or_staged_block(
+    driver: &Driver,
+    node_view: &LocalView,
+    hash: Hash,
+) -> Option<Bytes> {
     if let Some(lock) = driver.lock()
         && lock.block == hash
         && let Some(bytes) = lock.bytes
@@ -184,12 +190,12 @@ pub(crate) fn block_at_hand(driver: &Driver, node_view: &Situation, hash: Hash) 
         return Some(bytes);
     }
 
-    node_view.staged_block(hash).cloned()
+    node_view.staged_block_with_hash(hash).cloned()
 }
 
 /// Returns, for each validator, the highest seal that it has stated in these handovers. A handover
 /// is the part of a draft or recovery record that holds the survivors' signed statements.
-pub fn seals_in<'a>(
+pub fn highest_seals_in<'a>(
     handovers: impl Iterator<Item = &'a Handover>,
 ) -> BTreeMap<PublicKey, SealNote> {
     let mut highest_seals: BTreeMap<PublicKey, SealNote> = BTreeMap::new();

@@ -4,28 +4,28 @@ use std::fmt;
 
 use axolotl_common::{
     Epoch, Hash, Height, VolumeId,
-    recovery::{Misplaced, PromiseRefusal, Veto},
+    recovery::{PromiseRefusal, RecordRejection, Veto},
     registry_api::{RecoveryAnswer, UNFIT_CONFLICT, UNFIT_OLD_COPY},
 };
 
-use crate::{driver::LostLock, pending::NotKept};
+use crate::{driver::LostLock, pending::PlannedRecordRefusal};
 
 /// A node's answer to a directive of the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectiveAnswer {
     /// What the node has done, or why it has not carried out the directive.
-    pub outcome: Result<DirectiveDone, DirectiveError>,
+    pub outcome: Result<DirectiveSuccess, DirectiveError>,
     /// The node's promises, seal and staged draft, if the directive was about a recovery.
     pub recovery: Option<Box<RecoveryAnswer>>,
 }
 
 /// What a node has done for a directive that it accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DirectiveDone {
+pub enum DirectiveSuccess {
     /// The node obeys this start of the registry from now on.
-    Met,
+    RegistryAccepted,
     /// The node has reported the statement that it would sign, without sealing.
-    Surveyed,
+    SealPreviewed,
     /// This epoch and all before it are sealed.
     Sealed(Epoch),
     /// The draft of this epoch is staged.
@@ -35,22 +35,24 @@ pub enum DirectiveDone {
     /// The planned record of this epoch is new to the node, and is now pending.
     Pending(Epoch),
     /// The planned record of this epoch was already pending.
-    StillPending(Epoch),
+    AlreadyPending(Epoch),
     /// The node will shut down once it has answered.
-    Dismissed,
+    ShuttingDown,
 }
 
-impl fmt::Display for DirectiveDone {
+impl fmt::Display for DirectiveSuccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Met => Ok(()),
-            Self::Surveyed => f.write_str("nothing was promised"),
+            Self::RegistryAccepted => Ok(()),
+            Self::SealPreviewed => f.write_str("nothing was promised"),
             Self::Sealed(epoch) => write!(f, "epoch {epoch} is sealed"),
             Self::Staged(epoch) => write!(f, "the draft of epoch {epoch} is staged"),
             Self::InForce(epoch) => write!(f, "epoch {epoch} is in force"),
             Self::Pending(epoch) => write!(f, "epoch {epoch} is waiting for a block"),
-            Self::StillPending(epoch) => write!(f, "epoch {epoch} is already waiting for a block"),
-            Self::Dismissed => f.write_str("the node is shutting down"),
+            Self::AlreadyPending(epoch) => {
+                write!(f, "epoch {epoch} is already waiting for a block")
+            }
+            Self::ShuttingDown => f.write_str("the node is shutting down"),
         }
     }
 }
@@ -62,10 +64,10 @@ pub enum DirectiveError {
     #[error(
         "this node has staged another draft, of epoch {0}; under the byzantine fault model only accepted data loss replaces it"
     )]
-    OtherDraft(Epoch),
+    OtherDraftStaged(Epoch),
     /// The node's promises forbid it to obey this registry or this ballot.
     #[error(transparent)]
-    Promise(#[from] PromiseRefusal),
+    ForbiddenByPromise(#[from] PromiseRefusal),
     /// The epoch in force on this node is later than the directive's.
     #[error("epoch {in_force} is in force here, but the directive is for epoch {epoch}")]
     Superseded {
@@ -96,10 +98,10 @@ pub enum DirectiveError {
     Veto(#[from] Veto),
     /// The node is already staging a draft or activating a record.
     #[error("this node is busy with a draft or a record; send the {0} again")]
-    Busy(Repeat),
+    Busy(ResendSubject),
     /// The record is not signed by the authority.
     #[error("the record is not signed by the authority of this chain")]
-    Signature,
+    BadSignature,
     /// A different record with the same number is in force on this node.
     #[error(
         "the authority signed two records of epoch {0}: its key is in two stores. Stop all registries but \
@@ -108,30 +110,30 @@ pub enum DirectiveError {
     SecondRecord(Epoch),
     /// The draft or record is invalid, or does not fit this node's chain.
     #[error(transparent)]
-    Misplaced(#[from] Misplaced),
+    Misplaced(#[from] RecordRejection),
     /// No peer sent the adopted block.
-    #[error("no peer provided the adopted block {block}; asked {asked}")]
+    #[error("no peer provided the adopted block {block}; asked {peers_asked}")]
     BlockMissing {
         /// The hash of the block.
         block: Hash,
         /// How many peers were asked for it.
-        asked: usize,
+        peers_asked: usize,
     },
     /// Staging or activating took too long.
     #[error("timed out after {} s", super::task::TASK_TIMEOUT.as_secs())]
-    Late,
+    TimedOut,
     /// The planned record was refused.
     #[error(transparent)]
-    NotKept(#[from] NotKept),
+    PlannedRecordRefused(#[from] PlannedRecordRefusal),
     /// The node refuses to shut down, because it is a validator of this epoch.
     #[error("this node is a validator of epoch {0}; it stops once it has left the validator set")]
-    HasSeat(Epoch),
+    StillValidator(Epoch),
     /// The agent does not handle this kind of directive.
     #[error("this directive concerns neither a recovery nor a record")]
-    Foreign,
+    NotForAgent,
     /// The node's engine did not process the directive in time.
     #[error("the engine is busy; send the {0} again")]
-    Overloaded(Repeat),
+    Overloaded(ResendSubject),
     /// The node is shutting down.
     #[error("the node is stopping")]
     Stopping,
@@ -139,14 +141,14 @@ pub enum DirectiveError {
 
 /// What a busy node asks the registry to send again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeat {
+pub enum ResendSubject {
     /// The directive.
     Directive,
     /// The record.
     Record,
 }
 
-impl fmt::Display for Repeat {
+impl fmt::Display for ResendSubject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Directive => "directive",
@@ -159,22 +161,22 @@ impl DirectiveError {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Promise(why) => why.code(),
-            Self::OtherDraft(_) => "other_draft",
+            Self::ForbiddenByPromise(why) => why.code(),
+            Self::OtherDraftStaged(_) => "other_draft",
             Self::Superseded { .. } | Self::DraftSuperseded { .. } => "superseded",
             Self::Unfit(why) => why.code(),
             Self::DataLost => "data_lost",
             Self::LostLock(_) => "lost_lock",
             Self::Veto(why) => why.code(),
             Self::Busy(_) => "busy",
-            Self::Signature => "record_signature",
+            Self::BadSignature => "record_signature",
             Self::SecondRecord(_) => "second_record",
             Self::Misplaced(why) => why.code(),
             Self::BlockMissing { .. } => "block_missing",
-            Self::Late => "late",
-            Self::NotKept(why) => why.code(),
-            Self::HasSeat(_) => "has_seat",
-            Self::Foreign => "foreign",
+            Self::TimedOut => "late",
+            Self::PlannedRecordRefused(why) => why.code(),
+            Self::StillValidator(_) => "has_seat",
+            Self::NotForAgent => "foreign",
             Self::Overloaded(_) => "overloaded",
             Self::Stopping => "stopping",
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axolotl_common::EpochRecord;
 
-use super::input::PeerSeen;
+use super::input::ConnectedPeer;
 use crate::input::Now;
 
 /// How often the pending records are sent again, and the recovery record in force while a peer
@@ -25,54 +25,54 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The deadlines of the agent's periodic work.
 #[derive(Debug)]
-pub(super) struct Relay {
+pub(super) struct ResendSchedule {
     /// When to send the pending records again.
-    pub(super) planned: Now,
+    pub(super) resend_pending_at: Now,
     /// When to judge the pending records again. This is never later than their next send, so one
     /// wake-up serves both deadlines.
-    pub(super) review: Now,
+    pub(super) review_pending_at: Now,
     /// When to check whether a peer lacks the recovery record in force.
-    pub(super) in_force: Now,
+    pub(super) check_peers_at: Now,
 }
 
-impl Default for Relay {
+impl Default for ResendSchedule {
     fn default() -> Self {
         Self {
-            planned: Now::MAX,
-            review: Now::MAX,
-            in_force: FIRST_CHECK_DELAY,
+            resend_pending_at: Now::MAX,
+            review_pending_at: Now::MAX,
+            check_peers_at: FIRST_CHECK_DELAY,
         }
     }
 }
 
-impl Relay {
+impl ResendSchedule {
     /// Schedules the next send of the pending records, and their next review.
-    pub(super) fn planned_sent(&mut self, now: Now) {
-        self.planned = now + RESEND_INTERVAL;
-        self.reviewed(now);
+    pub(super) fn schedule_pending_resend(&mut self, now: Now) {
+        self.resend_pending_at = now + RESEND_INTERVAL;
+        self.schedule_pending_review(now);
     }
 
     /// Schedules the next review of the pending records.
-    pub(super) fn reviewed(&mut self, now: Now) {
-        self.review = self.planned.min(now + REVIEW_INTERVAL);
+    pub(super) fn schedule_pending_review(&mut self, now: Now) {
+        self.review_pending_at = self.resend_pending_at.min(now + REVIEW_INTERVAL);
     }
 
     /// Schedules the next check whether a peer lacks the recovery record in force.
-    pub(super) fn in_force_reviewed(&mut self, now: Now) {
-        self.in_force = now + RESEND_INTERVAL;
+    pub(super) fn schedule_peer_check(&mut self, now: Now) {
+        self.check_peers_at = now + RESEND_INTERVAL;
     }
 
     /// Brings all deadlines forward, so that a peer that has just connected gets the records soon.
-    pub(super) fn connected(&mut self, now: Now) {
+    pub(super) fn on_peer_connected(&mut self, now: Now) {
         let subscribed_at = now + SUBSCRIPTION_DELAY;
-        self.planned = self.planned.min(subscribed_at);
-        self.review = self.review.min(subscribed_at);
-        self.in_force = self.in_force.min(subscribed_at);
+        self.resend_pending_at = self.resend_pending_at.min(subscribed_at);
+        self.review_pending_at = self.review_pending_at.min(subscribed_at);
+        self.check_peers_at = self.check_peers_at.min(subscribed_at);
     }
 }
 
 /// Returns whether a peer lacks a recovery record and could activate it. A peer that is more than
 /// one block below the record's base has to sync first.
-pub(super) fn lacks(peer: &PeerSeen, record: &EpochRecord) -> bool {
+pub(super) fn peer_needs_record(peer: &ConnectedPeer, record: &EpochRecord) -> bool {
     peer.epoch < record.number && peer.height.next() >= record.base_height
 }

@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use axolotl_common::{
     ChainRef, Epoch, KeyPair, SignedRecord,
-    membership::leaves_room,
-    recovery::{Ballot, Misplaced, Promises, Sight, SignedStatement, Statement, Veto, Void, veto},
+    membership::leaves_room_for_recovery,
+    recovery::{
+        Ballot, InvalidRecord, Promises, RecordRejection, SignedStatement, Statement, Veto,
+        VetoInputs, veto,
+    },
     registry_api::{Notice, SealPreview},
     sim_assert,
 };
 
 use super::{
-    input::Situation,
+    input::LocalView,
     outcome::{DirectiveError, Unfitness},
 };
-use crate::{amnesia::LossSign, driver::Driver, effect::Effect, mutant};
+use crate::{amnesia::LossEvidence, driver::Driver, effect::Effect, mutant};
 
 /// Returns why this node's consensus log or volume keeps it from voting, as far as the driver
 /// knows.
@@ -25,53 +28,53 @@ pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
     }
 
     if driver.is_unfit() {
-        if let Some(epoch) = driver.lost_seal() {
+        if let Some(epoch) = driver.lost_seal_epoch() {
             return Some(Unfitness::LostSeal(epoch));
         }
         return driver.amnesia().votes.map(|loss| match loss.sign {
-            LossSign::ShortLog | LossSign::Hole => Unfitness::DamagedLog,
-            LossSign::Vote => Unfitness::LostVote,
+            LossEvidence::ShortLog | LossEvidence::Hole => Unfitness::DamagedLog,
+            LossEvidence::Vote => Unfitness::LostVote,
         });
     }
 
-    driver.other_volume().map(Unfitness::OtherVolume)
+    driver.mismatched_volume().map(Unfitness::OtherVolume)
 }
 
 /// The inputs of the veto that come from the genesis and the validators' heartbeats.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SealVeto {
+pub(crate) struct VetoTiming {
     /// How long after the chain's last sign of life this node refuses to seal.
-    pub(crate) limit: Duration,
+    pub(crate) duration: Duration,
     /// The time since this node last had heartbeats from a quorum that may vote.
-    pub(crate) contact: Option<Duration>,
+    pub(crate) time_since_quorum_heartbeats: Option<Duration>,
 }
 
 /// Checks and performs a seal, and borrows only the state that this needs.
-pub(super) struct Survivor<'a> {
+pub(super) struct SealHandler<'a> {
     pub(super) driver: &'a mut Driver,
-    pub(super) situation: &'a Situation,
+    pub(super) node_view: &'a LocalView,
     pub(super) chain: &'a ChainRef,
     pub(super) identity: &'a KeyPair,
     /// Returns the planned record that an encoded block carries, if there is one.
-    pub(super) carries: fn(&[u8]) -> Option<SignedRecord>,
-    pub(super) seal_veto: SealVeto,
+    pub(super) planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
+    pub(super) veto_timing: VetoTiming,
 }
 
-impl Survivor<'_> {
+impl SealHandler<'_> {
     /// Returns why this node must not vote, whether the shell or the driver found the reason.
     fn unfitness(&self) -> Option<Unfitness> {
-        let found_by_shell = self.situation.unfit.clone();
+        let found_by_shell = self.node_view.volume_unfitness.clone();
         found_by_shell.or_else(|| unfitness(self.driver))
     }
 
     /// Returns whether `epoch` is sealed, by its own seal or by that of a later epoch.
     fn has_sealed(&self, epoch: Epoch) -> bool {
-        self.driver.sealed() >= Some(epoch)
+        self.driver.sealed_epoch() >= Some(epoch)
     }
 
     /// Checks that this node may obey a directive to seal `epoch`, or to preview that seal, and
     /// that the node counts as a survivor.
-    pub(super) fn may_obey(
+    pub(super) fn check_may_obey(
         &self,
         promises: &Promises,
         ballot: &Ballot,
@@ -79,19 +82,21 @@ impl Survivor<'_> {
     ) -> Result<(), DirectiveError> {
         promises.check(ballot)?;
 
-        let in_force = self.situation.validators.epoch();
+        let in_force = self.node_view.validators.epoch();
         if in_force > epoch {
             return Err(DirectiveError::Superseded { in_force, epoch });
         }
 
         // A seal cannot be undone, and only a record with a higher number lets this node vote
         // again. Refuse an epoch so far ahead that no valid record could have a higher number.
-        if !leaves_room(epoch, in_force) && !mutant!(SealJumps) {
+        if !leaves_room_for_recovery(epoch, in_force) && !mutant!(SealJumps) {
             let number = Epoch(epoch.0.saturating_add(1));
-            return Err(Misplaced::from(Void::Jump { number, in_force }).into());
+            return Err(
+                RecordRejection::from(InvalidRecord::NumberTooHigh { number, in_force }).into(),
+            );
         }
 
-        if self.situation.data_lost && !mutant!(LostDataSeals) {
+        if self.node_view.is_data_lost && !mutant!(LostDataSeals) {
             return Err(DirectiveError::DataLost);
         }
         if let Some(reason) = self.unfitness() {
@@ -102,7 +107,7 @@ impl Survivor<'_> {
 
     /// Returns the statement that this node would sign if it sealed `epoch` now, and the veto that
     /// would prevent the seal, if any. Changes nothing.
-    pub(super) fn survey(
+    pub(super) fn preview(
         &self,
         ballot: Ballot,
         epoch: Epoch,
@@ -121,7 +126,11 @@ impl Survivor<'_> {
 
     /// Checks that the chain appears to have halted, and that this node can state its lock. An
     /// epoch that is already sealed passes without these checks.
-    pub(super) fn may_seal(&self, ballot: Ballot, epoch: Epoch) -> Result<(), DirectiveError> {
+    pub(super) fn check_may_seal(
+        &self,
+        ballot: Ballot,
+        epoch: Epoch,
+    ) -> Result<(), DirectiveError> {
         if self.has_sealed(epoch) {
             return Ok(());
         }
@@ -137,7 +146,7 @@ impl Survivor<'_> {
     }
 
     /// Seals `epoch` unless it is already sealed, and returns the signed statement. The caller must
-    /// first pass [`Self::may_seal`], and then emit the effect that stores the promise.
+    /// first pass [`Self::check_may_seal`], and then emit the effect that stores the promise.
     pub(super) fn seal(
         &mut self,
         ballot: Ballot,
@@ -173,10 +182,10 @@ impl Survivor<'_> {
     /// Builds the unsigned statement for a seal of `epoch`. If this node has already sealed a later
     /// epoch, the statement names that one.
     fn statement(&self, ballot: Ballot, epoch: Epoch) -> Result<Statement, DirectiveError> {
-        let already_sealed = self.driver.sealed();
+        let already_sealed = self.driver.sealed_epoch();
         let stated_epoch = already_sealed.map_or(epoch, |sealed| sealed.max(epoch));
-        let head = self.situation.head.clone();
-        let record_number_in = |block: &[u8]| Some((self.carries)(block)?.record.number);
+        let head = self.node_view.head.clone();
+        let record_number_in = |block: &[u8]| Some((self.planned_record_in)(block)?.record.number);
 
         self.driver
             .statement(stated_epoch, ballot, head, record_number_in)
@@ -190,25 +199,27 @@ impl Survivor<'_> {
         }
 
         // Count the validators that could still form a quorum with each other.
-        let validators = &self.situation.validators;
+        let validators = &self.node_view.validators;
         let may_vote = |sealed_epoch: Option<Epoch>, is_unfit: bool| {
             !is_unfit && sealed_epoch < Some(validators.epoch())
         };
         let voting_peers = self
-            .situation
-            .peers
+            .node_view
+            .connected_peers
             .iter()
-            .filter(|peer| validators.contains(&peer.key) && may_vote(peer.sealed, peer.unfit))
+            .filter(|peer| {
+                validators.contains(&peer.key) && may_vote(peer.sealed_epoch, peer.is_unfit)
+            })
             .count();
         let this_node_votes = validators.contains(&self.identity.public())
-            && may_vote(self.driver.sealed(), self.unfitness().is_some());
+            && may_vote(self.driver.sealed_epoch(), self.unfitness().is_some());
 
-        veto(&Sight {
-            running: self.situation.running,
-            decided: self.situation.decided,
-            contact: self.seal_veto.contact,
-            limit: self.seal_veto.limit,
-            unsealed: voting_peers + usize::from(this_node_votes),
+        veto(&VetoInputs {
+            uptime: self.node_view.uptime,
+            since_last_decision: self.node_view.time_since_last_decision,
+            since_quorum_heartbeats: self.veto_timing.time_since_quorum_heartbeats,
+            veto_period: self.veto_timing.duration,
+            reachable_unsealed: voting_peers + usize::from(this_node_votes),
             quorum: validators.quorum(),
         })
     }

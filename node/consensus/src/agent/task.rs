@@ -14,14 +14,14 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     EpochRecord, Hash, PublicKey, SignedRecord,
-    recovery::{Ballot, Misplaced},
+    recovery::{Ballot, RecordRejection},
     sim_assert,
 };
 use bytes::Bytes;
 
 use super::{
     effect::AgentEffect,
-    input::{Activation, Ticket},
+    input::{ActivationOutcome, ReplyTicket},
 };
 use crate::input::Now;
 
@@ -31,32 +31,32 @@ pub(super) const TASK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// What a task has to do, and who waits for its outcome.
 #[derive(Clone, Debug)]
-pub(super) enum Work {
+pub(super) enum TaskWork {
     /// Stage a draft for the registry.
     Stage {
         ballot: Ballot,
         draft: Arc<EpochRecord>,
         /// The nodes that hold the adopted block, according to the registry.
         holders: Vec<PublicKey>,
-        reply: Ticket,
+        ticket: ReplyTicket,
     },
     /// Put a recovery record into force.
     Activate {
         record: Arc<SignedRecord>,
-        source: Source,
+        source: RecordSource,
     },
 }
 
 /// Who sent a recovery record.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Source {
+pub(super) enum RecordSource {
     /// The registry, which waits for an answer.
-    Directive(Ticket),
+    Directive(ReplyTicket),
     /// This peer. The gossip layer waits for a judgement.
-    Gossip(PublicKey, Ticket),
+    Gossip(PublicKey, ReplyTicket),
 }
 
-impl Work {
+impl TaskWork {
     fn record(&self) -> &EpochRecord {
         match self {
             Self::Stage { draft, .. } => draft,
@@ -65,7 +65,7 @@ impl Work {
     }
 
     /// Returns the hash of the record's base: the last block before the new epoch.
-    pub(super) fn base(&self) -> Option<Hash> {
+    pub(super) fn base_block_hash(&self) -> Option<Hash> {
         let handover = self.record().handover.as_deref()?;
         Some(handover.base)
     }
@@ -92,110 +92,115 @@ impl Work {
 
 #[derive(Debug)]
 struct RunningTask {
-    number: u64,
-    work: Work,
+    id: u64,
+    work: TaskWork,
     /// Whether an attempt has been given the adopted block. The block is fetched at most once.
-    has_block: bool,
-    begun: Now,
+    has_adopted_block: bool,
+    started_at: Now,
 }
 
 /// What follows an attempt.
 #[derive(Debug)]
-pub(super) enum Next {
+pub(super) enum AfterAttempt {
     /// The task continues with this effect, which fetches the adopted block.
-    Fetch(AgentEffect),
+    FetchBlock(AgentEffect),
     /// The task has ended with this outcome.
-    Ended(Work, Result<Activation, Misplaced>),
+    TaskEnded(TaskWork, Result<ActivationOutcome, RecordRejection>),
 }
 
 /// Holds the one task that may run at a time.
 #[derive(Debug, Default)]
-pub(super) struct Tasks {
-    current: Option<RunningTask>,
+pub(super) struct TaskSlot {
+    running_task: Option<RunningTask>,
     /// The ID of the newest task. IDs are never reused, so that a late result of an earlier task is
     /// recognised and ignored.
-    last: u64,
+    last_task_id: u64,
 }
 
-impl Tasks {
+impl TaskSlot {
     /// Returns whether a task is running.
     pub(super) fn is_busy(&self) -> bool {
-        self.current.is_some()
+        self.running_task.is_some()
     }
 
     /// Starts a task, and returns the effect of its first attempt.
-    pub(super) fn begin(
+    pub(super) fn start(
         &mut self,
         now: Now,
-        work: Work,
+        work: TaskWork,
         adopted_block: Option<Bytes>,
     ) -> AgentEffect {
         sim_assert!(!self.is_busy(), "no other task is running");
 
-        self.last += 1;
+        self.last_task_id += 1;
         let task = RunningTask {
-            number: self.last,
+            id: self.last_task_id,
             work,
-            has_block: adopted_block.is_some(),
-            begun: now,
+            has_adopted_block: adopted_block.is_some(),
+            started_at: now,
         };
 
         let first_attempt = task.attempt(now, adopted_block);
-        self.current = Some(task);
+        self.running_task = Some(task);
         first_attempt
     }
 
     /// Returns what follows from the outcome of an attempt, or `None` if its task has ended.
-    pub(super) fn tried(
+    pub(super) fn on_attempt_finished(
         &mut self,
         now: Now,
         task_id: u64,
-        outcome: Result<Activation, Misplaced>,
-    ) -> Option<Next> {
-        let task = self.current.take_if(|task| task.number == task_id)?;
+        outcome: Result<ActivationOutcome, RecordRejection>,
+    ) -> Option<AfterAttempt> {
+        let task = self.running_task.take_if(|task| task.id == task_id)?;
 
         // Fetching helps only if the adopted block is the one block that this node lacks. A node
         // that is further behind has to sync first.
-        if let Err(Misplaced::Behind { base, head }) = &outcome
+        if let Err(RecordRejection::ChainBehind { base, head }) = &outcome
             && let Some(block_hash) = task.work.adopted_block_hash()
             && *base == head.next()
-            && !task.has_block
+            && !task.has_adopted_block
         {
-            let fetch = AgentEffect::Fetch {
-                task: task_id,
-                block: block_hash,
+            let fetch = AgentEffect::FetchBlock {
+                task_id,
+                block_hash,
                 holders: task.work.adopted_block_holders(),
-                within: task.time_left(now),
+                time_left: task.time_left(now),
             };
-            self.current = Some(task);
-            return Some(Next::Fetch(fetch));
+            self.running_task = Some(task);
+            return Some(AfterAttempt::FetchBlock(fetch));
         }
 
-        Some(Next::Ended(task.work, outcome))
+        Some(AfterAttempt::TaskEnded(task.work, outcome))
     }
 
     /// Returns the effect of the second attempt, with the block that a peer sent. Returns `None` if
     /// the task has ended or already has the block.
-    pub(super) fn fetched(&mut self, now: Now, task_id: u64, block: Bytes) -> Option<AgentEffect> {
-        let task = self.current.as_mut()?;
-        if task.number != task_id || task.has_block {
+    pub(super) fn on_block_fetched(
+        &mut self,
+        now: Now,
+        task_id: u64,
+        block: Bytes,
+    ) -> Option<AgentEffect> {
+        let task = self.running_task.as_mut()?;
+        if task.id != task_id || task.has_adopted_block {
             return None;
         }
 
-        task.has_block = true;
+        task.has_adopted_block = true;
         Some(task.attempt(now, Some(block)))
     }
 
     /// Ends a task early and returns its work, or `None` if the task has already ended.
-    pub(super) fn give_up(&mut self, task_id: u64) -> Option<Work> {
-        let task = self.current.take_if(|task| task.number == task_id)?;
+    pub(super) fn abandon(&mut self, task_id: u64) -> Option<TaskWork> {
+        let task = self.running_task.take_if(|task| task.id == task_id)?;
         Some(task.work)
     }
 }
 
 impl RunningTask {
     fn time_left(&self, now: Now) -> Duration {
-        let elapsed = now.saturating_sub(self.begun);
+        let elapsed = now.saturating_sub(self.started_at);
         TASK_TIMEOUT.saturating_sub(elapsed)
     }
 
@@ -204,18 +209,18 @@ impl RunningTask {
         let time_left = self.time_left(now);
 
         match &self.work {
-            Work::Stage { ballot, draft, .. } => AgentEffect::Stage {
-                task: self.number,
+            TaskWork::Stage { ballot, draft, .. } => AgentEffect::StageDraft {
+                task_id: self.id,
                 ballot: *ballot,
                 draft: Arc::clone(draft),
-                block: adopted_block,
-                within: time_left,
+                adopted_block,
+                time_left,
             },
-            Work::Activate { record, .. } => AgentEffect::Activate {
-                task: self.number,
+            TaskWork::Activate { record, .. } => AgentEffect::ActivateRecord {
+                task_id: self.id,
                 record: Arc::clone(record),
-                block: adopted_block,
-                within: time_left,
+                adopted_block,
+                time_left,
             },
         }
     }

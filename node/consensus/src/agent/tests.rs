@@ -8,8 +8,8 @@ use axolotl_common::{
     genesis::Timing,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, AcknowledgementFault, Ballot, DraftError, Misplaced, Obstacle, Promises,
-        RegistryStart, RestartFault, StartId, Void,
+        Acknowledgement, AcknowledgementFault, Ballot, DraftError, InvalidRecord, Promises,
+        RecordRejection, RecoveryObstacle, RegistryStart, RestartFault, StartId,
     },
     registry_api::{Directive, StagedDraft},
 };
@@ -18,15 +18,15 @@ use super::*;
 use crate::{
     Validator,
     driver::StatedHead,
-    input::{Config, HeightStart, Input},
+    input::{ConsensusConfig, HeightStart, Input},
     log_record::{LogEntry, LogRecord},
-    proposer::Terms,
+    proposer::LeaderTerms,
     seats::SeatRules,
     test_support::{chain, key, member, set},
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
-const TICKET: Ticket = Ticket(7);
+const TICKET: ReplyTicket = ReplyTicket(7);
 /// The epoch in force.
 const EPOCH: Epoch = Epoch(3);
 
@@ -59,89 +59,95 @@ fn height_start(height: u64) -> HeightStart {
 /// Validator 1 of 1 to 4 at height 5, with its state: no peers in reach, and no block for a minute.
 struct Bench {
     validator: Validator,
-    sees: Situation,
+    sees: LocalView,
 }
 
 impl Bench {
     fn new() -> Self {
-        let config = Config {
+        let config = ConsensusConfig {
             chain: chain(),
             key: key(1),
             volume: VolumeId([1; 16]),
             incarnation: 1,
             timing: Timing::default(),
-            terms: Terms {
+            leader_terms: LeaderTerms {
                 origin: Origin::ZERO,
-                blocks: 1_000,
-                min_blocks: None,
+                term_blocks: 1_000,
+                min_term_blocks: None,
             },
             max_block_bytes: 1_000,
-            summary: |_| None,
+            read_summary: |_| None,
         };
         let agent = AgentConfig {
             identity: key(1),
-            seats: SeatRules {
+            seat_rules: SeatRules {
                 authorities: Authorities {
-                    first: Some(key(99).public()),
-                    offline: None,
+                    genesis_key: Some(key(99).public()),
+                    offline_keys: None,
                 },
                 change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
                 newest_fork: Fork::NEWEST,
                 ..SeatRules::default()
             },
-            carries: |_| None,
+            planned_record_in: |_| None,
         };
         let validators = Arc::new(set(EPOCH.0, &[1, 2, 3, 4]));
         let mut validator = Validator::new(config, agent);
         validator.replay(MINUTE, height_start(5), Vec::new());
-        let sees = Situation {
-            promises: Promises {
+        let sees = LocalView {
+            stored_promises: Promises {
                 met: Some(start(1)),
                 generation: 0,
                 promised: Some(ballot(2)),
                 provisional: None,
             },
             mandate: axolotl_common::Mandate::default(),
-            sets: Arc::new([(EPOCH, (*validators).clone())].into()),
-            fixed_administrators: false,
-            final_generation: 0,
+            validator_sets: Arc::new([(EPOCH, (*validators).clone())].into()),
+            has_fixed_administrators: false,
+            highest_generation_in_chain: 0,
             head: StatedHead {
                 height: Height(4),
                 hash: Hash([4; 32]),
                 certificate: None,
-                governing: EPOCH,
+                governing_epoch: EPOCH,
             },
             validators,
-            newest: None,
-            staged: None,
+            newest_recovery_record: None,
+            staged_draft: None,
             staged_block: None,
-            unfit: None,
-            data_lost: false,
+            volume_unfitness: None,
+            is_data_lost: false,
             forks: ForkSchedule::default(),
             params: axolotl_common::ParamsSchedule::default(),
-            peers: Vec::new(),
-            closed: Vec::new(),
-            running: MINUTE,
-            decided: None,
+            connected_peers: Vec::new(),
+            closed_connections: Vec::new(),
+            uptime: MINUTE,
+            time_since_last_decision: None,
         };
         Self { validator, sees }
     }
 
-    fn notice_at(&mut self, now: Now, notice: Notice) -> Vec<Effect> {
+    fn notice_at(&mut self, now: Now, notice: AgentEvent) -> Vec<Effect> {
         let situation = self.sees.clone();
-        let input = Input::Agent(Box::new(AgentInput { situation, notice }));
+        let input = Input::Agent(Box::new(AgentInput {
+            node_view: situation,
+            event: notice,
+        }));
         self.validator.step(now, input)
     }
 
-    fn notice(&mut self, notice: Notice) -> Vec<Effect> {
+    fn notice(&mut self, notice: AgentEvent) -> Vec<Effect> {
         self.notice_at(MINUTE, notice)
     }
 
     fn order(&mut self, directive: Directive) -> Vec<Effect> {
         let directive = Box::new(directive);
         let reply = TICKET;
-        self.notice(Notice::Directive { directive, reply })
+        self.notice(AgentEvent::Directive {
+            directive,
+            ticket: reply,
+        })
     }
 
     fn seal(&mut self, attempt: u64) -> Vec<Effect> {
@@ -187,7 +193,10 @@ fn agent_effects(effects: Vec<Effect>) -> Vec<AgentEffect> {
 /// Returns the code of the refusal, if the last effect is one.
 fn refusal(effects: Vec<Effect>) -> Option<&'static str> {
     match agent_effects(effects).pop()? {
-        AgentEffect::Answer { reply, answer } => {
+        AgentEffect::AnswerDirective {
+            ticket: reply,
+            answer,
+        } => {
             assert_eq!(reply, TICKET);
             answer.outcome.err().map(|why| why.code())
         }
@@ -224,7 +233,7 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
         }),
         (
             "other_start",
-            |b| b.sees.promises.met = Some(start(2)),
+            |b| b.sees.stored_promises.met = Some(start(2)),
             &seal(3),
         ),
         (
@@ -234,7 +243,7 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
         ),
         (
             "unfit_damaged_log",
-            |b| b.sees.unfit = Some(Unfitness::DamagedLog),
+            |b| b.sees.volume_unfitness = Some(Unfitness::DamagedLog),
             &seal(3),
         ),
         (
@@ -271,41 +280,41 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
         change(&mut bench);
         let order = order(&bench);
         let effects = bench.order(order);
-        let persists = |effect: &AgentEffect| matches!(effect, AgentEffect::Persist(_));
+        let persists = |effect: &AgentEffect| matches!(effect, AgentEffect::PersistPromises(_));
         assert!(
             !agent_effects(effects.clone()).iter().any(persists),
             "{code}"
         );
         assert_eq!(refusal(effects), Some(code));
-        assert_eq!(bench.validator.driver().sealed(), None, "{code}");
+        assert_eq!(bench.validator.driver().sealed_epoch(), None, "{code}");
     }
 }
 
 #[test]
 fn a_seal_is_vetoed_while_the_chain_may_be_alive() {
-    let peer = |number| PeerSeen {
+    let peer = |number| ConnectedPeer {
         key: key(number).public(),
         height: Height(4),
         epoch: EPOCH,
-        sealed: None,
-        unfit: false,
+        sealed_epoch: None,
+        is_unfit: false,
     };
     let second = Duration::from_secs(1);
     let mut bench = Bench::new();
-    bench.sees.peers = vec![peer(2), peer(3)];
+    bench.sees.connected_peers = vec![peer(2), peer(3)];
     let refused = bench.seal(3);
-    let promises = |effect: &AgentEffect| matches!(effect, AgentEffect::Persist(_));
+    let promises = |effect: &AgentEffect| matches!(effect, AgentEffect::PersistPromises(_));
     assert!(!agent_effects(refused.clone()).iter().any(promises));
     assert_eq!(refusal(refused), Some("veto_quorum"));
-    bench.sees.peers[0].sealed = Some(EPOCH);
-    bench.sees.decided = Some(second);
+    bench.sees.connected_peers[0].sealed_epoch = Some(EPOCH);
+    bench.sees.time_since_last_decision = Some(second);
     assert_eq!(refusal(bench.seal(3)), Some("veto_decided"));
-    (bench.sees.decided, bench.sees.running) = (None, second);
+    (bench.sees.time_since_last_decision, bench.sees.uptime) = (None, second);
     assert_eq!(refusal(bench.seal(3)), Some("veto_settling"));
-    assert_eq!(bench.validator.driver().sealed(), None);
-    bench.sees.running = MINUTE;
+    assert_eq!(bench.validator.driver().sealed_epoch(), None);
+    bench.sees.uptime = MINUTE;
     assert_eq!(refusal(bench.seal(3)), None);
-    assert_eq!(bench.validator.driver().sealed(), Some(EPOCH));
+    assert_eq!(bench.validator.driver().sealed_epoch(), Some(EPOCH));
 }
 
 #[test]
@@ -313,18 +322,18 @@ fn promise_and_seal_are_durable_before_the_answer() {
     let mut bench = Bench::new();
     let effects = bench.seal(3);
     let places = [
-        |effect: &Effect| matches!(effect, Effect::Agent(e) if matches!(**e, AgentEffect::Persist(_))),
+        |effect: &Effect| matches!(effect, Effect::Agent(e) if matches!(**e, AgentEffect::PersistPromises(_))),
         |effect: &Effect| {
             matches!(effect, Effect::Append(LogRecord { entry: LogEntry::Seal, .. }))
         },
         |effect: &Effect| matches!(effect, Effect::Flush),
         |effect: &Effect| {
-            matches!(effect, Effect::Agent(e) if matches!(**e, AgentEffect::Answer { .. }))
+            matches!(effect, Effect::Agent(e) if matches!(**e, AgentEffect::AnswerDirective { .. }))
         },
     ]
     .map(|which| effects.iter().position(which));
     assert!(places.is_sorted() && places[0].is_some(), "{effects:?}");
-    let Some(AgentEffect::Answer { answer, .. }) = agent_effects(effects).pop() else {
+    let Some(AgentEffect::AnswerDirective { answer, .. }) = agent_effects(effects).pop() else {
         panic!("no answer");
     };
     let said = answer.recovery.unwrap();
@@ -343,15 +352,17 @@ fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() 
         holders: vec![key(2).public()],
     };
     let behind = || {
-        Err(Misplaced::Behind {
+        Err(RecordRejection::ChainBehind {
             base: Height(5),
             head: Height(4),
         })
     };
     let begun = agent_effects(bench.order(order()));
     let [
-        AgentEffect::Stage {
-            task, block: None, ..
+        AgentEffect::StageDraft {
+            task_id: task,
+            adopted_block: None,
+            ..
         },
     ] = begun[..]
     else {
@@ -359,24 +370,40 @@ fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() 
     };
     assert_eq!(refusal(bench.order(order())), Some("busy"));
     let outcome = behind();
-    let fetch = agent_effects(bench.notice(Notice::Staged { task, outcome }));
-    let [AgentEffect::Fetch { block, within, .. }] = fetch[..] else {
+    let fetch = agent_effects(bench.notice(AgentEvent::StagingFinished {
+        task_id: task,
+        outcome,
+    }));
+    let [
+        AgentEffect::FetchBlock {
+            block_hash: block,
+            time_left: within,
+            ..
+        },
+    ] = fetch[..]
+    else {
         panic!("{fetch:?}");
     };
     assert_eq!((block, within), (Hash([5; 32]), task::TASK_TIMEOUT));
     let given = || Bytes::from_static(b"block");
-    let stale = Notice::Fetched {
-        task: task + 1,
+    let stale = AgentEvent::BlockFetched {
+        task_id: task + 1,
         block: given(),
     };
     assert_eq!(bench.notice(stale), []);
     let later = MINUTE + Duration::from_secs(2);
     let block = given();
-    let again = agent_effects(bench.notice_at(later, Notice::Fetched { task, block }));
+    let again = agent_effects(bench.notice_at(
+        later,
+        AgentEvent::BlockFetched {
+            task_id: task,
+            block,
+        },
+    ));
     let [
-        AgentEffect::Stage {
-            block: Some(block),
-            within,
+        AgentEffect::StageDraft {
+            adopted_block: Some(block),
+            time_left: within,
             ..
         },
     ] = &again[..]
@@ -386,22 +413,34 @@ fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() 
     assert_eq!((block, *within), (&given(), Duration::from_secs(4)));
     // Still behind: sync must fetch the blocks below.
     let outcome = behind();
-    let effects = bench.notice(Notice::Staged { task, outcome });
+    let effects = bench.notice(AgentEvent::StagingFinished {
+        task_id: task,
+        outcome,
+    });
     let height_seen = Height(6);
-    assert!(effects.contains(&Effect::Behind { height_seen }));
+    assert!(effects.contains(&Effect::StartSync { height_seen }));
     assert_eq!(refusal(effects), Some("behind"));
     // The next task takes too long, and its result comes after the timeout.
     let begun = agent_effects(bench.order(order()));
-    let [.., AgentEffect::Stage { task, .. }] = begun[..] else {
+    let [.., AgentEffect::StageDraft { task_id: task, .. }] = begun[..] else {
         panic!("{begun:?}");
     };
-    let why = DirectiveError::Late;
+    let why = DirectiveError::TimedOut;
     assert_eq!(
-        refusal(bench.notice(Notice::Failed { task, why })),
+        refusal(bench.notice(AgentEvent::TaskFailed {
+            task_id: task,
+            error: why
+        })),
         Some("late")
     );
     let outcome = Ok(());
-    assert_eq!(bench.notice(Notice::Staged { task, outcome }), []);
+    assert_eq!(
+        bench.notice(AgentEvent::StagingFinished {
+            task_id: task,
+            outcome
+        }),
+        []
+    );
 }
 
 #[test]
@@ -414,16 +453,19 @@ fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
             draft: Box::new(draft.clone()),
             holders: Vec::new(),
         }));
-        let Some(AgentEffect::Stage { task, .. }) = begun.last() else {
+        let Some(AgentEffect::StageDraft { task_id: task, .. }) = begun.last() else {
             panic!("{begun:?}");
         };
-        bench.sees.promises.promised = Some(ballot(promised));
-        bench.sees.staged = Some(StagedDraft {
+        bench.sees.stored_promises.promised = Some(ballot(promised));
+        bench.sees.staged_draft = Some(StagedDraft {
             ballot: ballot(3),
             draft: Box::new(draft),
         });
         let (task, outcome) = (*task, Ok(()));
-        let answered = bench.notice(Notice::Staged { task, outcome });
+        let answered = bench.notice(AgentEvent::StagingFinished {
+            task_id: task,
+            outcome,
+        });
         assert_eq!(refusal(answered), expected);
     }
 }
@@ -438,18 +480,18 @@ fn the_authority_is_reported_for_signing_two_records_with_one_number() {
     };
     let in_force = ValidatorSet::new(&chain(), &first, QuorumRule::Byzantine);
     bench.sees.validators = Arc::new(in_force);
-    let gossip = |record| Notice::Gossip {
+    let gossip = |record| AgentEvent::RecordGossiped {
         from: key(2).public(),
         record: Box::new(record),
-        token: TICKET,
+        ticket: TICKET,
     };
-    let ignored = AgentEffect::Judge {
-        token: TICKET,
-        judgement: Judgement::Ignore,
+    let ignored = AgentEffect::ReportJudgement {
+        ticket: TICKET,
+        judgement: GossipJudgement::Ignore,
     };
     let effects = agent_effects(bench.notice(gossip(signed(first))));
     assert_eq!(effects, std::slice::from_ref(&ignored));
-    let shown = AgentEffect::AuthorityAtFault {
+    let shown = AgentEffect::ReportAuthorityFault {
         authority: key(99).public(),
         epoch: second.number,
         fault: AuthorityFault::SecondRecord,
@@ -476,15 +518,18 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
         approvals: vec![approvals[0]; 16 + 64 + 1],
     }));
     for record in padded.map(Box::new) {
-        let (from, token, judgement) = (key(2).public(), TICKET, Judgement::Ignore);
-        let effects = Bench::new().notice(Notice::Gossip {
+        let (from, token, judgement) = (key(2).public(), TICKET, GossipJudgement::Ignore);
+        let effects = Bench::new().notice(AgentEvent::RecordGossiped {
             from,
             record,
-            token,
+            ticket: token,
         });
         assert_eq!(
             agent_effects(effects),
-            [AgentEffect::Judge { token, judgement }]
+            [AgentEffect::ReportJudgement {
+                ticket: token,
+                judgement
+            }]
         );
     }
 }
@@ -492,43 +537,50 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
 /// A peer passes on a record that was refused: only where no registry would sign it is the authority accused.
 #[test]
 fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_fault() {
-    use Judgement::{Ignore, Reject};
-    let unknown = DraftError::Obstacle(Obstacle::UnknownEpoch(EPOCH));
+    use GossipJudgement::{Ignore, Reject};
+    let unknown = DraftError::Obstacle(RecoveryObstacle::UnknownEpoch(EPOCH));
     for (why, accused, judgement) in [
-        (Void::Expiry, true, Ignore),
-        (Void::Draft(DraftError::NoHandover), true, Ignore),
-        (Void::InForce, false, Ignore),
-        (Void::Draft(unknown), false, Ignore),
+        (InvalidRecord::HasExpiry, true, Ignore),
+        (InvalidRecord::Draft(DraftError::NoHandover), true, Ignore),
+        (InvalidRecord::AlreadyInForce, false, Ignore),
+        (InvalidRecord::Draft(unknown), false, Ignore),
         // The peer may have stripped a genuine record.
         (
-            Void::Draft(AcknowledgementFault::Ballots.into()),
+            InvalidRecord::Draft(AcknowledgementFault::MixedBallots.into()),
             false,
             Reject,
         ),
-        (Void::NotAccepted { epoch: EPOCH }, false, Reject),
+        (
+            InvalidRecord::DataLossNotAccepted { epoch: EPOCH },
+            false,
+            Reject,
+        ),
         (RestartFault::NotApproved.into(), false, Reject),
     ] {
         let mut bench = Bench::new();
         let record = Box::new(signed(record(&bench, false)));
         let epoch = record.record.number;
-        let begun = agent_effects(bench.notice(Notice::Gossip {
+        let begun = agent_effects(bench.notice(AgentEvent::RecordGossiped {
             from: key(2).public(),
             record,
-            token: TICKET,
+            ticket: TICKET,
         }));
-        let [AgentEffect::Activate { task, .. }] = begun[..] else {
+        let [AgentEffect::ActivateRecord { task_id: task, .. }] = begun[..] else {
             panic!("{begun:?}");
         };
-        let outcome = Err(Misplaced::Void(why.clone()));
-        let effects = agent_effects(bench.notice(Notice::Activated { task, outcome }));
-        let shown = AgentEffect::AuthorityAtFault {
+        let outcome = Err(RecordRejection::Invalid(why.clone()));
+        let effects = agent_effects(bench.notice(AgentEvent::ActivationFinished {
+            task_id: task,
+            outcome,
+        }));
+        let shown = AgentEffect::ReportAuthorityFault {
             authority: key(99).public(),
             epoch,
             fault: AuthorityFault::UnfoundedRecord,
         };
         assert_eq!(effects.contains(&shown), accused, "{why}: {effects:?}");
-        let judged = AgentEffect::Judge {
-            token: TICKET,
+        let judged = AgentEffect::ReportJudgement {
+            ticket: TICKET,
             judgement,
         };
         assert!(effects.contains(&judged), "{why}: {effects:?}");
@@ -541,28 +593,28 @@ fn a_record_in_force_is_sent_again_while_a_peer_lacks_it() {
     let in_force = signed(record(&bench, false));
     let set = ValidatorSet::new(&chain(), &in_force.record, QuorumRule::Byzantine);
     bench.sees.validators = Arc::new(set);
-    bench.sees.newest = Some(Arc::new(in_force.clone()));
-    let sent = [AgentEffect::PassOn(Arc::new(in_force))];
-    let mut peer = PeerSeen {
+    bench.sees.newest_recovery_record = Some(Arc::new(in_force.clone()));
+    let sent = [AgentEffect::GossipRecord(Arc::new(in_force))];
+    let mut peer = ConnectedPeer {
         key: key(2).public(),
         height: Height(4),
         epoch: EPOCH,
-        sealed: None,
-        unfit: false,
+        sealed_epoch: None,
+        is_unfit: false,
     };
-    bench.sees.peers = vec![peer];
+    bench.sees.connected_peers = vec![peer];
     let mut now = MINUTE;
-    assert_eq!(agent_effects(bench.notice_at(now, Notice::Wake)), sent);
-    assert_eq!(agent_effects(bench.notice_at(now, Notice::Wake)), []);
+    assert_eq!(agent_effects(bench.notice_at(now, AgentEvent::Wake)), sent);
+    assert_eq!(agent_effects(bench.notice_at(now, AgentEvent::Wake)), []);
     now = bench.validator.wakes_at();
     assert_eq!(now, MINUTE + Duration::from_secs(2));
-    assert_eq!(agent_effects(bench.notice_at(now, Notice::Wake)), sent);
-    bench.notice_at(now, Notice::Connected);
+    assert_eq!(agent_effects(bench.notice_at(now, AgentEvent::Wake)), sent);
+    bench.notice_at(now, AgentEvent::PeerConnected);
     assert_eq!(bench.validator.wakes_at(), now + Duration::from_millis(300));
     peer.epoch = Epoch(4);
-    bench.sees.peers = vec![peer];
+    bench.sees.connected_peers = vec![peer];
     now = bench.validator.wakes_at();
-    assert_eq!(agent_effects(bench.notice_at(now, Notice::Wake)), []);
+    assert_eq!(agent_effects(bench.notice_at(now, AgentEvent::Wake)), []);
 }
 
 #[test]
@@ -580,12 +632,12 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
         let now = MINUTE * height as u32;
         bench.validator.step(
             now,
-            Input::Begin(HeightStart {
+            Input::BeginHeight(HeightStart {
                 limits,
                 ..height_start(height)
             }),
         );
-        let effects = bench.notice_at(now + Duration::from_secs(2), Notice::Wake);
+        let effects = bench.notice_at(now + Duration::from_secs(2), AgentEvent::Wake);
         let sent = effects
             .iter()
             .any(|effect| matches!(effect, Effect::Heartbeat(_)));

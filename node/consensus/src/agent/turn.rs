@@ -7,110 +7,106 @@ use std::sync::Arc;
 use axolotl_common::{
     Authority, ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
     membership::RecordKind,
-    recovery::{Acknowledgement, Ballot, Misplaced, Promises, RegistryStart, RestartFault, Void},
+    recovery::{
+        Acknowledgement, Ballot, InvalidRecord, Promises, RecordRejection, RegistryStart,
+        RestartFault,
+    },
     registry_api::{Directive, RecoveryAnswer},
 };
 
 use super::{
-    Activation, AgentConfig, AgentEffect, AuthorityFault, DirectiveAnswer, DirectiveDone,
-    DirectiveError, Judgement, Notice, Repeat, Situation, Ticket, block_at_hand,
-    relay::{Relay, lacks},
-    survivor::{SealVeto, Survivor},
-    task::{Next, Source, Tasks, Work},
+    ActivationOutcome, AgentConfig, AgentEffect, AgentEvent, AuthorityFault, DirectiveAnswer,
+    DirectiveError, DirectiveSuccess, GossipJudgement, LocalView, ReplyTicket, ResendSubject,
+    locked_or_staged_block,
+    relay::{ResendSchedule, peer_needs_record},
+    survivor::{SealHandler, VetoTiming},
+    task::{AfterAttempt, RecordSource, TaskSlot, TaskWork},
 };
 use crate::{driver::Driver, effect::Effect, input::Now, mutant, pending::PendingRecords};
 
 mod planned;
 
 /// Everything that the agent may read or change while it handles one event.
-pub(super) struct Turn<'a> {
+pub(super) struct AgentTurn<'a> {
     pub(super) now: Now,
     /// The promises that bind this node, including those that this turn has made so far.
     pub(super) promises: Promises,
-    pub(super) situation: &'a Situation,
+    pub(super) node_view: &'a LocalView,
     pub(super) config: &'a AgentConfig,
     pub(super) chain: &'a ChainRef,
-    pub(super) seal_veto: SealVeto,
-    pub(super) tasks: &'a mut Tasks,
-    pub(super) relay: &'a mut Relay,
+    pub(super) veto_timing: VetoTiming,
+    pub(super) task_slot: &'a mut TaskSlot,
+    pub(super) resend_schedule: &'a mut ResendSchedule,
     pub(super) driver: &'a mut Driver,
-    pub(super) pending: &'a mut PendingRecords,
+    pub(super) pending_records: &'a mut PendingRecords,
     /// The effects of this turn so far, in the order in which they must be performed.
-    pub(super) out: Vec<Effect>,
+    pub(super) effects: Vec<Effect>,
 }
 
-impl Turn<'_> {
+impl AgentTurn<'_> {
     /// Handles the event, and collects its effects.
-    pub(super) fn take(&mut self, event: Notice) {
+    pub(super) fn handle_event(&mut self, event: AgentEvent) {
         match event {
-            Notice::Directive {
-                directive,
-                reply: ticket,
-            } => self.on_directive(*directive, ticket),
-            Notice::Gossip {
+            AgentEvent::Directive { directive, ticket } => self.on_directive(*directive, ticket),
+            AgentEvent::RecordGossiped {
                 from,
                 record,
-                token: ticket,
+                ticket,
             } => self.on_gossiped_record(from, *record, ticket),
-            Notice::Approved {
-                record: record_hash,
+            AgentEvent::ApprovalsReceived {
+                record_hash,
                 approvals,
-            } => self.approved(record_hash, &approvals),
-            Notice::Staged {
-                task: task_id,
-                outcome,
-            } => {
+            } => self.on_approvals_received(record_hash, &approvals),
+            AgentEvent::StagingFinished { task_id, outcome } => {
                 // Both kinds of task share one result type. For a draft, only `Ok` or `Err` counts.
-                self.on_attempt_finished(task_id, outcome.map(|()| Activation::Now));
+                self.on_attempt_finished(
+                    task_id,
+                    outcome.map(|()| ActivationOutcome::NewlyInForce),
+                );
             }
-            Notice::Activated {
-                task: task_id,
-                outcome,
-            } => self.on_attempt_finished(task_id, outcome),
-            Notice::Fetched {
-                task: task_id,
-                block,
-            } => {
-                if let Some(next_attempt) = self.tasks.fetched(self.now, task_id, block) {
-                    self.ask(next_attempt);
+            AgentEvent::ActivationFinished { task_id, outcome } => {
+                self.on_attempt_finished(task_id, outcome)
+            }
+            AgentEvent::BlockFetched { task_id, block } => {
+                if let Some(next_attempt) =
+                    self.task_slot.on_block_fetched(self.now, task_id, block)
+                {
+                    self.emit(next_attempt);
                 }
             }
-            Notice::Failed {
-                task: task_id,
-                why: error,
-            } => {
-                if let Some(work) = self.tasks.give_up(task_id) {
+            AgentEvent::TaskFailed { task_id, error } => {
+                if let Some(work) = self.task_slot.abandon(task_id) {
                     self.finish_task(work, Err(error));
                 }
             }
-            Notice::Head => self.review_pending(),
-            Notice::Connected => self.relay.connected(self.now),
-            Notice::Wake => self.on_wake(),
+            AgentEvent::HeadChanged => self.drop_obsolete_records(),
+            AgentEvent::PeerConnected => self.resend_schedule.on_peer_connected(self.now),
+            AgentEvent::Wake => self.on_wake(),
         }
     }
 
-    fn ask(&mut self, effect: AgentEffect) {
-        self.out.push(Effect::Agent(Box::new(effect)));
+    fn emit(&mut self, effect: AgentEffect) {
+        self.effects.push(Effect::Agent(Box::new(effect)));
     }
 
     /// Borrows the state that sealing needs, and separately the list that its effects go into.
-    fn seal_handler(&mut self) -> (Survivor<'_>, &mut Vec<Effect>) {
-        let handler = Survivor {
+    fn seal_handler(&mut self) -> (SealHandler<'_>, &mut Vec<Effect>) {
+        let handler = SealHandler {
             driver: self.driver,
-            situation: self.situation,
+            node_view: self.node_view,
             chain: self.chain,
             identity: &self.config.identity,
-            carries: self.config.carries,
-            seal_veto: self.seal_veto,
+            planned_record_in: self.config.planned_record_in,
+            veto_timing: self.veto_timing,
         };
-        (handler, &mut self.out)
+        (handler, &mut self.effects)
     }
 
     // Directives.
 
     /// Carries out or refuses a directive. A directive that starts a task is answered when the task
     /// finishes, and any other at once.
-    fn on_directive(&mut self, directive: Directive, ticket: Ticket) {
+    fn on_directive(&mut self, directive: Directive, ticket: ReplyTicket) {
         if mutant!(FenceIgnored)
             && let Directive::SealPreview { ballot, .. }
             | Directive::Seal { ballot, .. }
@@ -147,11 +143,13 @@ impl Turn<'_> {
                     self.answer_with_recovery_state(ticket, recovery, Some(epoch), Err(error));
                 }
             }
-            Directive::EpochRecord { record } if record.record.kind.stands_alone() => {
+            Directive::EpochRecord { record }
+                if record.record.kind.takes_effect_between_blocks() =>
+            {
                 self.on_recovery_record_directive(record, ticket);
             }
             Directive::EpochRecord { record } => {
-                let outcome = self.offer(&record);
+                let outcome = self.on_planned_record_directive(&record);
                 if let Err(why) = &outcome {
                     tracing::warn!(
                         number = %record.record.number,
@@ -167,7 +165,9 @@ impl Turn<'_> {
             | Directive::Probe
             | Directive::Bar { .. }
             | Directive::KeepHistory
-            | Directive::Prune { .. } => self.answer(ticket, Err(DirectiveError::Foreign), None),
+            | Directive::Prune { .. } => {
+                self.answer(ticket, Err(DirectiveError::NotForAgent), None)
+            }
         }
     }
 
@@ -175,29 +175,30 @@ impl Turn<'_> {
     /// this node, from which a restarted or stale registry learns what it has missed.
     fn answer_with_recovery_state(
         &mut self,
-        ticket: Ticket,
+        ticket: ReplyTicket,
         mut recovery: RecoveryAnswer,
         directive_epoch: Option<Epoch>,
-        outcome: Result<DirectiveDone, DirectiveError>,
+        outcome: Result<DirectiveSuccess, DirectiveError>,
     ) {
-        recovery.met = self.promises.met;
+        recovery.newest_registry_start = self.promises.met;
         recovery.generation = self.promises.generation;
         recovery.promised = self.promises.promised;
-        recovery.sealed = self.driver.sealed();
-        recovery.staged.clone_from(&self.situation.staged);
+        recovery.sealed = self.driver.sealed_epoch();
+        recovery.staged.clone_from(&self.node_view.staged_draft);
 
         // If the locked block carries a planned record, the statement gives only its number. The
         // registry needs the record itself, because adopting that block changes the validator set.
-        let has_statement = recovery.survey.is_some() || recovery.statement.is_some();
+        let has_statement = recovery.seal_preview.is_some() || recovery.statement.is_some();
         if has_statement {
             let locked_block = self.driver.lock().and_then(|lock| lock.bytes);
-            let locked_record = locked_block.and_then(|block| (self.config.carries)(&block));
+            let locked_record =
+                locked_block.and_then(|block| (self.config.planned_record_in)(&block));
             recovery.locked = locked_record.map(Box::new);
         }
 
         // The registry may not know of a recovery record that is newer than the epoch of its
         // directive. If the directive names no epoch, any recovery record may be new to it.
-        if let Some(newest) = &self.situation.newest
+        if let Some(newest) = &self.node_view.newest_recovery_record
             && directive_epoch.is_none_or(|epoch| newest.record.number > epoch)
         {
             recovery.record = Some(Box::new(SignedRecord::clone(newest)));
@@ -211,12 +212,12 @@ impl Turn<'_> {
 
     fn answer(
         &mut self,
-        ticket: Ticket,
-        outcome: Result<DirectiveDone, DirectiveError>,
+        ticket: ReplyTicket,
+        outcome: Result<DirectiveSuccess, DirectiveError>,
         recovery: Option<Box<RecoveryAnswer>>,
     ) {
-        self.ask(AgentEffect::Answer {
-            reply: ticket,
+        self.emit(AgentEffect::AnswerDirective {
+            ticket,
             answer: Box::new(DirectiveAnswer { outcome, recovery }),
         });
     }
@@ -224,28 +225,28 @@ impl Turn<'_> {
     /// Checks that the registry may stop this node. On a chain with offline keys or owners, it may
     /// not stop a validator: a thief of the authority's key could otherwise silence a validator and
     /// take its seat without the change delay.
-    fn check_may_stop(&self) -> Result<DirectiveDone, DirectiveError> {
+    fn check_may_stop(&self) -> Result<DirectiveSuccess, DirectiveError> {
         let own_key = self.config.identity.public();
-        let validators = &self.situation.validators;
-        let authorities = &self.config.seats.authorities;
+        let validators = &self.node_view.validators;
+        let authorities = &self.config.seat_rules.authorities;
 
         if authorities.may_stop(&own_key, validators) || mutant!(ValidatorStopped) {
-            Ok(DirectiveDone::Dismissed)
+            Ok(DirectiveSuccess::ShuttingDown)
         } else {
-            Err(DirectiveError::HasSeat(validators.epoch()))
+            Err(DirectiveError::StillValidator(validators.epoch()))
         }
     }
 
     /// Adopts these promises, and has them stored before any later effect is performed.
     fn persist_promises(&mut self, promises: Promises) {
         // Compare with the disk too: it may still hold promises that have lapsed.
-        let is_unchanged = promises == self.promises && promises == self.situation.promises;
+        let is_unchanged = promises == self.promises && promises == self.node_view.stored_promises;
         if is_unchanged {
             return;
         }
 
         self.promises = promises;
-        self.ask(AgentEffect::Persist(promises));
+        self.emit(AgentEffect::PersistPromises(promises));
     }
 
     /// Promises to obey the registry that introduces itself with these starts, unless it is stale.
@@ -253,10 +254,12 @@ impl Turn<'_> {
         &mut self,
         starts: &[RegistryStart],
         take_over: bool,
-    ) -> Result<DirectiveDone, DirectiveError> {
-        let promises = self.config.meet(self.situation, starts, take_over)?;
+    ) -> Result<DirectiveSuccess, DirectiveError> {
+        let promises = self
+            .config
+            .promises_after_meeting(self.node_view, starts, take_over)?;
         self.persist_promises(promises);
-        Ok(DirectiveDone::Met)
+        Ok(DirectiveSuccess::RegistryAccepted)
     }
 
     /// Puts the result of a dry run of the seal into `recovery`. Promises nothing.
@@ -265,13 +268,13 @@ impl Turn<'_> {
         ballot: Ballot,
         epoch: Epoch,
         recovery: &mut RecoveryAnswer,
-    ) -> Result<DirectiveDone, DirectiveError> {
+    ) -> Result<DirectiveSuccess, DirectiveError> {
         let promises = self.promises;
         let (handler, _) = self.seal_handler();
-        handler.may_obey(&promises, &ballot, epoch)?;
+        handler.check_may_obey(&promises, &ballot, epoch)?;
 
-        recovery.survey = Some(Box::new(handler.survey(ballot, epoch)?));
-        Ok(DirectiveDone::Surveyed)
+        recovery.seal_preview = Some(Box::new(handler.preview(ballot, epoch)?));
+        Ok(DirectiveSuccess::SealPreviewed)
     }
 
     /// Seals `epoch` under this ballot, and puts the signed statement into `recovery`.
@@ -281,10 +284,10 @@ impl Turn<'_> {
         epoch: Epoch,
         is_forced: bool,
         recovery: &mut RecoveryAnswer,
-    ) -> Result<DirectiveDone, DirectiveError> {
+    ) -> Result<DirectiveSuccess, DirectiveError> {
         let old_promises = self.promises;
         let (handler, _) = self.seal_handler();
-        handler.may_obey(&old_promises, &ballot, epoch)?;
+        handler.check_may_obey(&old_promises, &ballot, epoch)?;
 
         let new_promises = old_promises.promise(&ballot)?;
         if mutant!(PromisedBeforeVeto) {
@@ -294,13 +297,13 @@ impl Turn<'_> {
         // Check the veto before storing the promise. Otherwise a directive with a high ballot could
         // make this node refuse all lower ballots, even though the chain is alive.
         let (handler, _) = self.seal_handler();
-        handler.may_seal(ballot, epoch)?;
+        handler.check_may_seal(ballot, epoch)?;
         self.persist_promises(new_promises);
 
         let (mut handler, effects) = self.seal_handler();
         let statement = handler.seal(ballot, epoch, is_forced, effects)?;
         recovery.statement = Some(Box::new(statement));
-        Ok(DirectiveDone::Sealed(epoch))
+        Ok(DirectiveSuccess::Sealed(epoch))
     }
 
     /// Starts the task that stages a draft, or returns why the draft is refused.
@@ -309,25 +312,25 @@ impl Turn<'_> {
         ballot: Ballot,
         draft: EpochRecord,
         holders: Vec<PublicKey>,
-        ticket: Ticket,
+        ticket: ReplyTicket,
     ) -> Result<(), DirectiveError> {
-        let in_force = self.situation.validators.epoch();
+        let in_force = self.node_view.validators.epoch();
         if in_force >= draft.number {
             return Err(DirectiveError::DraftSuperseded {
                 in_force,
                 draft: draft.number,
             });
         }
-        if self.situation.data_lost {
+        if self.node_view.is_data_lost {
             return Err(DirectiveError::DataLost);
         }
-        if self.tasks.is_busy() {
-            return Err(DirectiveError::Busy(Repeat::Directive));
+        if self.task_slot.is_busy() {
+            return Err(DirectiveError::Busy(ResendSubject::Directive));
         }
-        if let Some(staged) = self.situation.binding_draft(&draft)
+        if let Some(staged) = self.node_view.conflicting_staged_draft(&draft)
             && !mutant!(SecondDraftStaged)
         {
-            return Err(DirectiveError::OtherDraft(staged.number));
+            return Err(DirectiveError::OtherDraftStaged(staged.number));
         }
 
         // Only check the ballot here. It is promised together with the acknowledgement, after the
@@ -337,11 +340,11 @@ impl Turn<'_> {
         if mutant!(StagedTooLate) {
             self.finish_staging(ballot, &draft, ticket, Ok(()));
         }
-        self.start_task(Work::Stage {
+        self.start_task(TaskWork::Stage {
             ballot,
             draft: Arc::new(draft),
             holders,
-            reply: ticket,
+            ticket,
         });
         Ok(())
     }
@@ -349,44 +352,54 @@ impl Turn<'_> {
     // Tasks: staging a draft, and activating a recovery record.
 
     /// Starts a task, and hands it the record's base block if this node has locked or staged it.
-    fn start_task(&mut self, work: Work) {
+    fn start_task(&mut self, work: TaskWork) {
         let base_block = work
-            .base()
-            .and_then(|hash| block_at_hand(self.driver, self.situation, hash));
+            .base_block_hash()
+            .and_then(|hash| locked_or_staged_block(self.driver, self.node_view, hash));
 
-        let first_attempt = self.tasks.begin(self.now, work, base_block);
-        self.ask(first_attempt);
+        let first_attempt = self.task_slot.start(self.now, work, base_block);
+        self.emit(first_attempt);
     }
 
-    fn on_attempt_finished(&mut self, task_id: u64, outcome: Result<Activation, Misplaced>) {
-        match self.tasks.tried(self.now, task_id, outcome) {
+    fn on_attempt_finished(
+        &mut self,
+        task_id: u64,
+        outcome: Result<ActivationOutcome, RecordRejection>,
+    ) {
+        match self
+            .task_slot
+            .on_attempt_finished(self.now, task_id, outcome)
+        {
             // The result belongs to a task that has already ended.
             None => {}
-            Some(Next::Fetch(fetch)) => self.ask(fetch),
-            Some(Next::Ended(work, outcome)) => {
+            Some(AfterAttempt::FetchBlock(fetch)) => self.emit(fetch),
+            Some(AfterAttempt::TaskEnded(work, outcome)) => {
                 self.finish_task(work, outcome.map_err(DirectiveError::from));
             }
         }
     }
 
     /// Reports the outcome of a task to the registry or the peer that caused the task.
-    fn finish_task(&mut self, work: Work, outcome: Result<Activation, DirectiveError>) {
+    fn finish_task(&mut self, work: TaskWork, outcome: Result<ActivationOutcome, DirectiveError>) {
         // The record builds on a block above this node's head. Start sync, so that a later attempt
         // finds the chain at the record's base.
-        if let Err(DirectiveError::Misplaced(Misplaced::Behind { base, .. })) = &outcome {
-            self.out.push(Effect::Behind {
+        if let Err(DirectiveError::Misplaced(RecordRejection::ChainBehind { base, .. })) = &outcome
+        {
+            self.effects.push(Effect::StartSync {
                 height_seen: base.next(),
             });
         }
 
         match work {
-            Work::Stage {
+            TaskWork::Stage {
                 ballot,
                 draft,
-                reply: ticket,
+                ticket,
                 ..
             } => self.finish_staging(ballot, &draft, ticket, outcome.map(|_| ())),
-            Work::Activate { record, source } => self.finish_activation(&record, source, outcome),
+            TaskWork::Activate { record, source } => {
+                self.finish_activation(&record, source, outcome)
+            }
         }
     }
 
@@ -395,11 +408,14 @@ impl Turn<'_> {
         &mut self,
         ballot: Ballot,
         draft: &EpochRecord,
-        ticket: Ticket,
+        ticket: ReplyTicket,
         staging: Result<(), DirectiveError>,
     ) {
         if let Err(DirectiveError::Misplaced(why)) = &staging
-            && matches!(why, Misplaced::Block(_) | Misplaced::Conflict(_))
+            && matches!(
+                why,
+                RecordRejection::AdoptedBlock(_) | RecordRejection::Conflict(_)
+            )
         {
             tracing::error!(
                 %why,
@@ -424,7 +440,7 @@ impl Turn<'_> {
         ballot: Ballot,
         draft: &EpochRecord,
         recovery: &mut RecoveryAnswer,
-    ) -> Result<DirectiveDone, DirectiveError> {
+    ) -> Result<DirectiveSuccess, DirectiveError> {
         // The ballot was checked before staging, but a higher one may have been promised since.
         let promises = self.promises.promise(&ballot)?;
         self.persist_promises(promises);
@@ -433,23 +449,23 @@ impl Turn<'_> {
         let acknowledgement =
             Acknowledgement::new(self.chain, ballot, &draft_hash, &self.config.identity);
         recovery.acknowledgement = Some(acknowledgement);
-        Ok(DirectiveDone::Staged(draft.number))
+        Ok(DirectiveSuccess::Staged(draft.number))
     }
 
     /// Acts on the outcome of activating a recovery record, and replies to the record's sender.
     fn finish_activation(
         &mut self,
         signed: &SignedRecord,
-        source: Source,
-        outcome: Result<Activation, DirectiveError>,
+        source: RecordSource,
+        outcome: Result<ActivationOutcome, DirectiveError>,
     ) {
         let epoch = signed.record.number;
 
-        if let Err(DirectiveError::Misplaced(Misplaced::Void(why))) = &outcome {
+        if let Err(DirectiveError::Misplaced(RecordRejection::Invalid(why))) = &outcome {
             // The authority's signature does not cover acknowledgements and approvals. A peer could
             // strip them from a genuine record in order to have the authority blamed.
             let peer_may_have_tampered =
-                matches!(source, Source::Gossip(..)) && why.is_in_unsigned_part();
+                matches!(source, RecordSource::Gossip(..)) && why.is_in_unsigned_part();
 
             if why.accuses_authority() && !peer_may_have_tampered {
                 tracing::error!(
@@ -461,7 +477,7 @@ impl Turn<'_> {
             }
         }
 
-        if outcome == Ok(Activation::Now) {
+        if outcome == Ok(ActivationOutcome::NewlyInForce) {
             tracing::warn!(
                 %epoch,
                 kind = ?signed.record.kind,
@@ -472,12 +488,12 @@ impl Turn<'_> {
         }
 
         match source {
-            Source::Directive(ticket) => {
+            RecordSource::Directive(ticket) => {
                 let recovery = RecoveryAnswer::default();
-                let outcome = outcome.map(|_| DirectiveDone::InForce(epoch));
+                let outcome = outcome.map(|_| DirectiveSuccess::InForce(epoch));
                 self.answer_with_recovery_state(ticket, recovery, Some(epoch), outcome);
             }
-            Source::Gossip(from, ticket) => {
+            RecordSource::Gossip(from, ticket) => {
                 if let Err(why) = &outcome {
                     tracing::warn!(%from, %why, %epoch, "a gossiped record is not in force here");
                 }
@@ -490,24 +506,27 @@ impl Turn<'_> {
 
     /// Handles a recovery record from the registry. If its activation starts, the directive is
     /// answered when that task finishes.
-    fn on_recovery_record_directive(&mut self, signed: SignedRecord, ticket: Ticket) {
+    fn on_recovery_record_directive(&mut self, signed: SignedRecord, ticket: ReplyTicket) {
         let epoch = signed.record.number;
 
         let outcome = if self.is_in_force(&signed) {
             self.gossip_recovery_in_force();
-            Ok(DirectiveDone::InForce(epoch))
+            Ok(DirectiveSuccess::InForce(epoch))
         } else if !self.is_authentic(&signed) {
-            Err(DirectiveError::Signature)
+            Err(DirectiveError::BadSignature)
         } else if self.conflicts_with_record_in_force(&signed) {
             Err(self.report_second_record(&signed))
         } else if self.is_restart_by_authority_alone(&signed) {
-            Err(Misplaced::from(Void::from(RestartFault::Alone)).into())
-        } else if self.tasks.is_busy() {
-            Err(DirectiveError::Busy(Repeat::Record))
+            Err(
+                RecordRejection::from(InvalidRecord::from(RestartFault::SignedByAuthorityOnly))
+                    .into(),
+            )
+        } else if self.task_slot.is_busy() {
+            Err(DirectiveError::Busy(ResendSubject::Record))
         } else {
-            self.start_task(Work::Activate {
+            self.start_task(TaskWork::Activate {
                 record: Arc::new(signed),
-                source: Source::Directive(ticket),
+                source: RecordSource::Directive(ticket),
             });
             return;
         };
@@ -516,15 +535,15 @@ impl Turn<'_> {
     }
 
     /// Handles a record of any kind from a peer.
-    fn on_gossiped_record(&mut self, from: PublicKey, signed: SignedRecord, ticket: Ticket) {
+    fn on_gossiped_record(&mut self, from: PublicKey, signed: SignedRecord, ticket: ReplyTicket) {
         if signed.is_padded() {
             // The record has more signatures than there can be signers, so do not spend time on
             // verifying them. Do not blame the peer either: sync may have given it this copy.
-            self.report_judgement(ticket, Judgement::Ignore);
-        } else if signed.record.kind.stands_alone() {
+            self.report_judgement(ticket, GossipJudgement::Ignore);
+        } else if signed.record.kind.takes_effect_between_blocks() {
             self.on_gossiped_recovery_record(from, signed, ticket);
         } else {
-            self.gossiped_planned(from, &signed, ticket);
+            self.on_gossiped_planned_record(from, &signed, ticket);
         }
     }
 
@@ -534,45 +553,45 @@ impl Turn<'_> {
         &mut self,
         from: PublicKey,
         signed: SignedRecord,
-        ticket: Ticket,
+        ticket: ReplyTicket,
     ) {
         if self.conflicts_with_record_in_force(&signed) && self.is_authentic(&signed) {
             let why = self.report_second_record(&signed);
             tracing::error!(%from, "{why}");
         }
 
-        let is_epoch_reached = signed.record.number <= self.situation.validators.epoch();
-        if is_epoch_reached || self.tasks.is_busy() || self.is_restart_by_authority_alone(&signed) {
-            self.report_judgement(ticket, Judgement::Ignore);
+        let is_epoch_reached = signed.record.number <= self.node_view.validators.epoch();
+        if is_epoch_reached
+            || self.task_slot.is_busy()
+            || self.is_restart_by_authority_alone(&signed)
+        {
+            self.report_judgement(ticket, GossipJudgement::Ignore);
             return;
         }
 
         if self.is_authentic(&signed) {
-            self.start_task(Work::Activate {
+            self.start_task(TaskWork::Activate {
                 record: Arc::new(signed),
-                source: Source::Gossip(from, ticket),
+                source: RecordSource::Gossip(from, ticket),
             });
-        } else if signed.may_have_other_owners(&self.situation.validators) {
+        } else if signed.may_have_other_owners(&self.node_view.validators) {
             // Owners that this node does not know yet may have appointed the signer, so the failed
             // signature check proves nothing against the peer.
-            self.report_judgement(ticket, Judgement::Ignore);
+            self.report_judgement(ticket, GossipJudgement::Ignore);
         } else {
             tracing::warn!(%from, "a gossiped record is not signed by the authority of this chain");
-            self.report_judgement(ticket, Judgement::Reject);
+            self.report_judgement(ticket, GossipJudgement::Reject);
         }
     }
 
-    fn report_judgement(&mut self, ticket: Ticket, judgement: Judgement) {
-        self.ask(AgentEffect::Judge {
-            token: ticket,
-            judgement,
-        });
+    fn report_judgement(&mut self, ticket: ReplyTicket, judgement: GossipJudgement) {
+        self.emit(AgentEffect::ReportJudgement { ticket, judgement });
     }
 
     /// Returns the authority that signed the record, if it is an authority of this chain.
     fn signing_authority(&self, signed: &SignedRecord) -> Option<Authority> {
-        let authorities = &self.config.seats.authorities;
-        authorities.signer_among(self.chain, &self.situation.sets, signed)
+        let authorities = &self.config.seat_rules.authorities;
+        authorities.signer_among(self.chain, &self.node_view.validator_sets, signed)
     }
 
     fn is_authentic(&self, signed: &SignedRecord) -> bool {
@@ -584,18 +603,18 @@ impl Turn<'_> {
     /// record takes force only by an operator's command, or with the blocks of its epoch.
     fn is_restart_by_authority_alone(&self, signed: &SignedRecord) -> bool {
         signed.record.kind == RecordKind::Restart
-            && self.config.seats.authorities.offline.is_none()
-            && signed.record.base_height >= self.situation.head.height
+            && self.config.seat_rules.authorities.offline_keys.is_none()
+            && signed.record.base_height >= self.node_view.head.height
             && !mutant!(RestartAlone)
     }
 
     fn is_in_force(&self, signed: &SignedRecord) -> bool {
-        self.situation.validators.record_hash() == signed.record.hash(self.chain)
+        self.node_view.validators.record_hash() == signed.record.hash(self.chain)
     }
 
     /// Returns whether the record has the same number as the record in force, but other contents.
     fn conflicts_with_record_in_force(&self, signed: &SignedRecord) -> bool {
-        signed.record.number == self.situation.validators.epoch() && !self.is_in_force(signed)
+        signed.record.number == self.node_view.validators.epoch() && !self.is_in_force(signed)
     }
 
     /// Reports that the authority has signed a second record with the number of the one in force,
@@ -608,7 +627,7 @@ impl Turn<'_> {
     /// Reports the authority that signed the record as misbehaving.
     fn report_authority(&mut self, signed: &SignedRecord, fault: AuthorityFault) {
         if let Some(authority) = self.signing_authority(signed) {
-            self.ask(AgentEffect::AuthorityAtFault {
+            self.emit(AgentEffect::ReportAuthorityFault {
                 authority: authority.key,
                 epoch: signed.record.number,
                 fault,
@@ -620,13 +639,13 @@ impl Turn<'_> {
 
     /// Sends the records that are due to be sent again, and schedules the next wake-up.
     fn on_wake(&mut self) {
-        if self.relay.planned <= self.now {
-            self.send_planned();
+        if self.resend_schedule.resend_pending_at <= self.now {
+            self.gossip_pending_records();
         }
-        self.relay.reviewed(self.now);
+        self.resend_schedule.schedule_pending_review(self.now);
 
-        if self.relay.in_force <= self.now {
-            self.relay.in_force_reviewed(self.now);
+        if self.resend_schedule.check_peers_at <= self.now {
+            self.resend_schedule.schedule_peer_check(self.now);
             if self.any_peer_lacks_recovery_in_force() {
                 self.gossip_recovery_in_force();
             }
@@ -634,52 +653,56 @@ impl Turn<'_> {
     }
 
     fn any_peer_lacks_recovery_in_force(&self) -> bool {
-        let Some(signed) = self.situation.recovery_in_force() else {
+        let Some(signed) = self.node_view.recovery_record_in_force() else {
             return false;
         };
 
-        let peers = &self.situation.peers;
-        peers.iter().any(|peer| lacks(peer, &signed.record))
+        let peers = &self.node_view.connected_peers;
+        peers
+            .iter()
+            .any(|peer| peer_needs_record(peer, &signed.record))
     }
 
     /// Gossips all pending records, with the approvals that they have collected.
-    fn send_planned(&mut self) {
-        self.relay.planned_sent(self.now);
+    fn gossip_pending_records(&mut self) {
+        self.resend_schedule.schedule_pending_resend(self.now);
 
         let records: Vec<_> = self
-            .pending
+            .pending_records
             .all()
             .iter()
             .map(|pending| Arc::clone(&pending.signed))
             .collect();
         for record in records {
-            self.ask(AgentEffect::PassOn(record));
+            self.emit(AgentEffect::GossipRecord(record));
         }
     }
 
     /// Gossips the record of the epoch in force, if it is a recovery record.
     fn gossip_recovery_in_force(&mut self) {
-        self.relay.in_force_reviewed(self.now);
+        self.resend_schedule.schedule_peer_check(self.now);
 
-        if let Some(record) = self.situation.recovery_in_force().cloned() {
-            self.ask(AgentEffect::PassOn(record));
+        if let Some(record) = self.node_view.recovery_record_in_force().cloned() {
+            self.emit(AgentEffect::GossipRecord(record));
         }
     }
 }
 
 /// Judges a gossiped recovery record by the outcome of its activation.
-fn judge_activation(outcome: &Result<Activation, DirectiveError>) -> Judgement {
+fn judge_activation(outcome: &Result<ActivationOutcome, DirectiveError>) -> GossipJudgement {
     match outcome {
-        Ok(Activation::Now) => Judgement::Accept,
+        Ok(ActivationOutcome::NewlyInForce) => GossipJudgement::Accept,
 
         // The peer is at fault only if the record is malformed, or is invalid in a part that the
         // authority's signature does not cover.
-        Err(DirectiveError::Misplaced(Misplaced::Malformed(_))) => Judgement::Reject,
-        Err(DirectiveError::Misplaced(Misplaced::Void(why))) if why.is_in_unsigned_part() => {
-            Judgement::Reject
+        Err(DirectiveError::Misplaced(RecordRejection::Malformed(_))) => GossipJudgement::Reject,
+        Err(DirectiveError::Misplaced(RecordRejection::Invalid(why)))
+            if why.is_in_unsigned_part() =>
+        {
+            GossipJudgement::Reject
         }
 
-        Ok(Activation::Before) | Err(_) => Judgement::Ignore,
+        Ok(ActivationOutcome::AlreadyInForce) | Err(_) => GossipJudgement::Ignore,
     }
 }
 

@@ -40,7 +40,11 @@ fn an_own_vote_counts_as_lost_if_it_is_above_or_contradicts_the_last_logged_vote
         let base = (Height(10), Epoch(1));
 
         assert_eq!(
-            LogEnd { base, own }.lacks(&seen),
+            LogEnd {
+                complete_from: base,
+                highest_own_vote: own
+            }
+            .lacks(&seen),
             expected,
             "{own:?} against {seen:?}"
         );
@@ -52,11 +56,11 @@ fn votes_of_replaced_validators_are_kept_for_one_epoch() {
     let mut highest = HighestVotes::default();
     let seen = vote(0, 2, 0, VoteKind::Prevote, 1);
     highest.note(&seen);
-    highest.retain(&set(1, &[2, 3, 4, 5]), Some(&set(0, &[1, 2, 3, 4])));
-    highest.retain(&set(1, &[2, 3, 4, 5]), None);
-    assert_eq!(highest.of(&key(1).public()), Some(&seen));
-    highest.retain(&set(2, &[3, 4, 5, 6]), Some(&set(1, &[2, 3, 4, 5])));
-    assert_eq!(highest.of(&key(1).public()), None);
+    highest.retain_recent_validators(&set(1, &[2, 3, 4, 5]), Some(&set(0, &[1, 2, 3, 4])));
+    highest.retain_recent_validators(&set(1, &[2, 3, 4, 5]), None);
+    assert_eq!(highest.get(&key(1).public()), Some(&seen));
+    highest.retain_recent_validators(&set(2, &[3, 4, 5, 6]), Some(&set(1, &[2, 3, 4, 5])));
+    assert_eq!(highest.get(&key(1).public()), None);
 }
 
 #[test]
@@ -67,15 +71,15 @@ fn the_check_passes_once_enough_distinct_other_validators_have_answered() {
         let set = start(1, &members);
         let me = key(1).public();
         let mut check = AmnesiaCheck::default();
-        check.answer(&blank(1, 0, false));
-        check.answer(&blank(200, 0, false));
+        check.note_answer(&blank(1, 0, false));
+        check.note_answer(&blank(200, 0, false));
         for other in 0..wanted {
             assert!(
                 !check.may_sign(Duration::from_secs(60), &me, &set),
                 "n = {n}"
             );
-            check.answer(&blank(other + 2, 0, false));
-            check.answer(&blank(other + 2, 0, false));
+            check.note_answer(&blank(other + 2, 0, false));
+            check.note_answer(&blank(other + 2, 0, false));
         }
         assert!(check.may_sign(Duration::ZERO, &me, &set), "n = {n}");
     }
@@ -93,17 +97,17 @@ fn start(height: u64, members: &[u8]) -> HeightStart {
     }
 }
 
-fn blank(from: u8, head: u64, is_unfit: bool) -> Testimony {
-    Testimony {
+fn blank(from: u8, head: u64, is_unfit: bool) -> AmnesiaAnswer {
+    AmnesiaAnswer {
         from: key(from).public(),
-        vote: None,
-        head: Height(head),
+        highest_vote: None,
+        head_height: Height(head),
         is_unfit,
     }
 }
 
 /// Lets the first of four enter a height, and gives it these answers.
-fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[Testimony]) -> bool {
+fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[AmnesiaAnswer]) -> bool {
     let head = CommitCertificate {
         epoch: Epoch(0),
         height: Height(height - 1),
@@ -112,7 +116,7 @@ fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[Testimony]) -> boo
         signatures: Vec::new(),
     };
     check.note_head(Duration::ZERO, &head);
-    answers.iter().for_each(|answer| check.answer(answer));
+    answers.iter().for_each(|answer| check.note_answer(answer));
     check.may_sign(
         Duration::ZERO,
         &key(1).public(),
@@ -135,13 +139,13 @@ fn an_answer_counts_only_for_heights_above_the_lowest_head_that_the_peer_reporte
 fn after_a_lost_vote_signing_resumes_only_with_a_later_block_and_new_answers() {
     let answers = [blank(2, 0, false), blank(3, 0, false), blank(4, 0, false)];
     let mut check = AmnesiaCheck::default();
-    check.note_lost(&vote(0, 7, 0, VoteKind::Prevote, 1));
+    check.note_lost_vote(&vote(0, 7, 0, VoteKind::Prevote, 1));
     assert!(!signs_at(&mut check, 8, &answers));
-    assert!(!signs_at(&mut check, 9, &[]) && check.lost().is_some());
-    assert!(check.is_above_log(None, &vote(0, 8, 0, VoteKind::Prevote, 1)));
-    assert!(signs_at(&mut check, 9, &answers[..2]) && check.lost().is_none());
+    assert!(!signs_at(&mut check, 9, &[]) && check.lost_votes().is_some());
+    assert!(check.is_missing_from_log(None, &vote(0, 8, 0, VoteKind::Prevote, 1)));
+    assert!(signs_at(&mut check, 9, &answers[..2]) && check.lost_votes().is_none());
 
-    check.note_lost(&vote(0, 9, 0, VoteKind::Prevote, 1));
+    check.note_lost_vote(&vote(0, 9, 0, VoteKind::Prevote, 1));
     assert!(
         !signs_at(&mut check, 20, &answers),
         "the key signs elsewhere"
@@ -150,7 +154,7 @@ fn after_a_lost_vote_signing_resumes_only_with_a_later_block_and_new_answers() {
 
 #[test]
 fn answers_from_all_validators_allow_signing_after_a_truncated_log_but_not_a_corrupt_one() {
-    for (sign, is_cleared) in [(LossSign::ShortLog, true), (LossSign::Hole, false)] {
+    for (sign, is_cleared) in [(LossEvidence::ShortLog, true), (LossEvidence::Hole, false)] {
         let lost = LostVotes {
             up_to: (Epoch(0), Height(7)),
             sign,

@@ -27,7 +27,7 @@ fn vote(validator: u8, height: u64, block: Option<u8>) -> SignedVote {
 /// Validator 1 of four, at height 10 since 0 ms.
 fn attendance() -> Attendance {
     let mut attendance = Attendance::new(key(1).public());
-    attendance.enter(ms(0), Height(10), &set(0, &[1, 2, 3, 4]));
+    attendance.enter_height(ms(0), Height(10), &set(0, &[1, 2, 3, 4]));
     attendance
 }
 
@@ -42,7 +42,7 @@ fn no_validator_is_missing_before_the_first_vote_arrives() {
     let attendance = attendance();
     for validator in 1..=4 {
         let last = of(&attendance, validator);
-        assert_eq!((last.height, last.at), (Height(9), ms(0)));
+        assert_eq!((last.height, last.last_seen_at), (Height(9), ms(0)));
         assert_eq!((last.missing_since, last.unanswered_since), (None, None));
     }
     assert_eq!(attendance.last_signed(), None);
@@ -67,13 +67,13 @@ fn a_late_vote_counts_within_two_heights_or_one_second_even_for_nil() {
             let mut attendance = attendance();
             let left = ms(5_000);
             for height in 11..=present {
-                attendance.enter(left, Height(height), &set(0, &[1, 2, 3, 4]));
+                attendance.enter_height(left, Height(height), &set(0, &[1, 2, 3, 4]));
             }
             let now = left + ms(ago);
-            attendance.note(now, &vote(2, height, block));
+            attendance.note_vote(now, &vote(2, height, block));
             let expected = if counts { now } else { ms(0) };
             assert_eq!(
-                of(&attendance, 2).at,
+                of(&attendance, 2).last_seen_at,
                 expected,
                 "{height} at {present}, {ago} ms"
             );
@@ -87,22 +87,22 @@ fn a_validator_behind_the_others_is_missing_until_it_catches_up() {
     let missing = |attendance: &Attendance| {
         [2, 3, 4].map(|validator| of(attendance, validator).missing_since)
     };
-    attendance.note(ms(100), &vote(2, 10, Some(1)));
+    attendance.note_vote(ms(100), &vote(2, 10, Some(1)));
     assert_eq!(missing(&attendance), [None, Some(ms(100)), Some(ms(100))]);
-    attendance.note(ms(120), &vote(3, 10, None));
+    attendance.note_vote(ms(120), &vote(3, 10, None));
     assert_eq!(missing(&attendance), [None, None, Some(ms(100))]);
-    attendance.enter(ms(140), Height(11), &set(0, &[1, 2, 3, 4]));
-    attendance.note(ms(150), &vote(2, 11, Some(1)));
+    attendance.enter_height(ms(140), Height(11), &set(0, &[1, 2, 3, 4]));
+    attendance.note_vote(ms(150), &vote(2, 11, Some(1)));
     // The first moment counts, not the last.
     assert_eq!(missing(&attendance), [None, Some(ms(150)), Some(ms(100))]);
     // Still behind, but the validator votes: missing from now on.
-    attendance.note(ms(400), &vote(4, 10, Some(1)));
+    attendance.note_vote(ms(400), &vote(4, 10, Some(1)));
     assert_eq!(missing(&attendance), [None, Some(ms(150)), Some(ms(400))]);
-    attendance.note(ms(500), &vote(4, 11, Some(1)));
-    attendance.note(ms(500), &vote(3, 11, Some(1)));
+    attendance.note_vote(ms(500), &vote(4, 11, Some(1)));
+    attendance.note_vote(ms(500), &vote(3, 11, Some(1)));
     assert_eq!(missing(&attendance), [None, None, None]);
     // A late vote does not reset this.
-    attendance.note(ms(600), &vote(4, 10, Some(1)));
+    attendance.note_vote(ms(600), &vote(4, 10, Some(1)));
     assert_eq!(of(&attendance, 4).height, Height(11));
     assert_eq!(missing(&attendance), [None, None, None]);
 }
@@ -111,15 +111,15 @@ fn a_validator_behind_the_others_is_missing_until_it_catches_up() {
 fn a_validator_that_misses_one_height_no_longer_counts_as_keeping_up() {
     let mut attendance = attendance();
     for validator in 2..=4 {
-        attendance.note(ms(100), &vote(validator, 10, Some(1)));
+        attendance.note_vote(ms(100), &vote(validator, 10, Some(1)));
     }
-    attendance.enter(ms(140), Height(11), &set(0, &[1, 2, 3, 4]));
+    attendance.enter_height(ms(140), Height(11), &set(0, &[1, 2, 3, 4]));
     let keeps_up = |attendance: &Attendance| {
         [2, 3, 4].map(|validator| attendance.keeps_up(&key(validator).public()))
     };
     assert_eq!(keeps_up(&attendance), [true; 3]);
-    attendance.note(ms(150), &vote(2, 11, None));
-    attendance.note(ms(150), &vote(3, 11, None));
+    attendance.note_vote(ms(150), &vote(2, 11, None));
+    attendance.note_vote(ms(150), &vote(3, 11, None));
     assert_eq!(keeps_up(&attendance), [true, true, false]);
 }
 
@@ -127,9 +127,9 @@ fn a_validator_that_misses_one_height_no_longer_counts_as_keeping_up() {
 fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
     let mut attendance = attendance();
     for validator in 3..=4 {
-        attendance.note(ms(50), &vote(validator, 10, Some(1)));
+        attendance.note_vote(ms(50), &vote(validator, 10, Some(1)));
     }
-    attendance.note(ms(100), &vote(2, u64::MAX >> 1, Some(1)));
+    attendance.note_vote(ms(100), &vote(2, u64::MAX >> 1, Some(1)));
     assert_eq!(of(&attendance, 2).height, Height(10));
     for validator in 3..=4 {
         assert_eq!(of(&attendance, validator).missing_since, None);
@@ -140,15 +140,15 @@ fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
 fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
     let mut attendance = attendance();
     let own = vote(1, 10, Some(1));
-    attendance.note_own(ms(100), None);
-    attendance.note_own(ms(200), Some(&own));
-    attendance.note_own(ms(300), Some(&own));
+    attendance.note_own_vote(ms(100), None);
+    attendance.note_own_vote(ms(200), Some(&own));
+    attendance.note_own_vote(ms(300), Some(&own));
     // Sent back by a peer.
-    attendance.note(ms(350), &vote(1, 10, Some(1)));
-    let signed = LastSigned {
+    attendance.note_vote(ms(350), &vote(1, 10, Some(1)));
+    let signed = LastSignedVote {
         epoch: Epoch(0),
         height: Height(10),
-        at: ms(200),
+        signed_at: ms(200),
     };
     assert_eq!(attendance.last_signed(), Some(signed));
     for validator in 2..=4 {
@@ -156,7 +156,7 @@ fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
         assert_eq!(last.unanswered_since, Some(ms(200)));
         assert_eq!(last.missing_since, None);
     }
-    attendance.note(ms(400), &vote(2, 10, None));
+    attendance.note_vote(ms(400), &vote(2, 10, None));
     assert_eq!(of(&attendance, 2).unanswered_since, None);
     assert_eq!(of(&attendance, 3).unanswered_since, Some(ms(200)));
 }
@@ -164,18 +164,21 @@ fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
 #[test]
 fn a_new_epoch_keeps_remaining_validators_adds_new_ones_and_drops_the_rest() {
     let mut attendance = attendance();
-    attendance.note(ms(100), &vote(2, 10, Some(1)));
-    attendance.enter(ms(200), Height(11), &set(1, &[1, 2, 4, 5]));
+    attendance.note_vote(ms(100), &vote(2, 10, Some(1)));
+    attendance.enter_height(ms(200), Height(11), &set(1, &[1, 2, 4, 5]));
     let known: Vec<PublicKey> = attendance.last_votes().map(|v| v.validator).collect();
     assert_eq!(known.len(), 4);
     assert!(!known.contains(&key(3).public()));
-    assert_eq!(of(&attendance, 2).at, ms(100));
+    assert_eq!(of(&attendance, 2).last_seen_at, ms(100));
     assert_eq!(of(&attendance, 4).missing_since, Some(ms(100)));
     let newcomer = of(&attendance, 5);
-    assert_eq!((newcomer.height, newcomer.at), (Height(10), ms(200)));
+    assert_eq!(
+        (newcomer.height, newcomer.last_seen_at),
+        (Height(10), ms(200))
+    );
     assert_eq!(newcomer.missing_since, None);
     // The voter is unknown, and nothing about it is kept.
-    attendance.note(ms(300), &vote(3, 11, Some(1)));
+    attendance.note_vote(ms(300), &vote(3, 11, Some(1)));
     assert_eq!(attendance.last_votes().count(), 4);
     assert_eq!(of(&attendance, 5).missing_since, None);
 }
@@ -184,10 +187,10 @@ fn a_new_epoch_keeps_remaining_validators_adds_new_ones_and_drops_the_rest() {
 fn memory_stays_bounded_over_many_heights() {
     let mut attendance = attendance();
     for height in 11..10_000 {
-        attendance.enter(ms(height), Height(height), &set(0, &[1, 2, 3, 4]));
+        attendance.enter_height(ms(height), Height(height), &set(0, &[1, 2, 3, 4]));
     }
-    assert_eq!(attendance.left.len(), MAX_HEIGHTS_LEFT);
-    assert_eq!(attendance.votes.len(), 4);
+    assert_eq!(attendance.height_end_times.len(), MAX_ENDED_HEIGHTS);
+    assert_eq!(attendance.last_votes.len(), 4);
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn a_validator_is_silent_once_its_votes_stop_or_it_equivocates() {
     };
     let connected = |validators: &'static [u8]| validators.iter().map(|v| key(*v).public());
     attendance.note_connected(connected(&[2, 3]));
-    attendance.note(ms(500), &vote(2, 10, None));
+    attendance.note_vote(ms(500), &vote(2, 10, None));
     // Without a connection after a second, and this node never.
     let silent = |attendance: &Attendance, at| -> Vec<u8> {
         (1..=4)
@@ -212,12 +215,12 @@ fn a_validator_is_silent_once_its_votes_stop_or_it_equivocates() {
     assert_eq!(silent(&attendance, 1_500), [2, 4]);
     // With a connection only when others have decided blocks for long.
     assert_eq!(silent(&attendance, 60_000), [2, 4], "an idle chain");
-    attendance.enter(ms(9_000), Height(11), &set(0, &[1, 2, 3, 4]));
+    attendance.enter_height(ms(9_000), Height(11), &set(0, &[1, 2, 3, 4]));
     assert_eq!(silent(&attendance, 9_999), [2, 4]);
     assert_eq!(silent(&attendance, 10_000), [2, 3, 4]);
     // A proof is enough.
-    attendance.note(ms(10_000), &vote(3, 11, None));
+    attendance.note_vote(ms(10_000), &vote(3, 11, None));
     assert_eq!(silent(&attendance, 10_000), [2, 4]);
-    attendance.note_contradiction(key(3).public());
+    attendance.note_equivocation(key(3).public());
     assert_eq!(silent(&attendance, 10_000), [2, 3, 4]);
 }

@@ -9,23 +9,23 @@ fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
     assert_eq!(budget.in_round(Round(5)), ms(150) / 32);
     assert_eq!(budget.in_round(Round(6)), Duration::ZERO);
     assert_eq!(budget.in_round(Round(u32::MAX)), Duration::ZERO);
-    budget.decided(FirstRound::Overran);
+    budget.note_decided_height(FirstRoundOutcome::ExecutionOverran);
     assert_eq!(budget.in_round(Round(0)), ms(75), "one height, one half");
     for _ in 0..40 {
-        budget.decided(FirstRound::Overran);
+        budget.note_decided_height(FirstRoundOutcome::ExecutionOverran);
     }
     assert_eq!(
         budget.in_round(Round(0)),
-        ms(150) / LEAST_SHARE,
+        ms(150) / MIN_BUDGET_DIVISOR,
         "never zero"
     );
     let mut heights = 0;
     while budget.in_round(Round(0)) < ms(150) {
-        budget.decided(FirstRound::Decided);
+        budget.note_decided_height(FirstRoundOutcome::Decided);
         heights += 1;
     }
     assert!((30..=60).contains(&heights), "{heights} heights");
-    budget.decided(FirstRound::Decided);
+    budget.note_decided_height(FirstRoundOutcome::Decided);
     assert_eq!(
         budget.in_round(Round(0)),
         ms(150),
@@ -33,27 +33,27 @@ fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
     );
 }
 
-fn millis_after(heights: &[FirstRound]) -> u128 {
+fn millis_after(heights: &[FirstRoundOutcome]) -> u128 {
     let mut budget = BuildBudget::new(&Timing::default());
     for height in heights {
-        budget.decided(*height);
+        budget.note_decided_height(*height);
     }
     budget.in_round(Round(0)).as_millis()
 }
 
 #[test]
 fn rounds_without_a_proposal_do_not_shrink_the_budget() {
-    use FirstRound::{Failed, NoProposal};
-    let heights = [NoProposal, NoProposal, Failed, NoProposal];
+    use FirstRoundOutcome::{NoProposal, ProposalFailed};
+    let heights = [NoProposal, NoProposal, ProposalFailed, NoProposal];
     assert_eq!(millis_after(&heights), 150);
 }
 
 #[test]
 fn a_failed_proposal_halves_the_budget_only_within_eight_heights_of_another() {
     for (between, expected) in [(0, 75), (7, 75), (8, 150)] {
-        let mut heights = vec![FirstRound::Failed];
-        heights.resize(1 + between, FirstRound::Decided);
-        heights.push(FirstRound::Failed);
+        let mut heights = vec![FirstRoundOutcome::ProposalFailed];
+        heights.resize(1 + between, FirstRoundOutcome::Decided);
+        heights.push(FirstRoundOutcome::ProposalFailed);
         assert_eq!(millis_after(&heights), expected, "{between} between");
     }
 }

@@ -36,7 +36,7 @@ pub(super) fn round_from_core(round: bft_types::Round) -> Option<Round> {
 }
 
 /// Converts a round that cannot be nil, such as that of a vote or a timeout. Nil would become 0.
-pub(super) fn some_round(round: bft_types::Round) -> Round {
+pub(super) fn round_or_zero(round: bft_types::Round) -> Round {
     Round(round.as_u32().unwrap_or(0))
 }
 
@@ -78,11 +78,11 @@ pub(super) fn vote_to_core(signed: &SignedVote) -> CoreSignedVote {
     CoreSignedVote::new(message, signed.signature)
 }
 
-pub(super) fn bare_vote_from_core(vote: &CoreVote) -> Vote {
+pub(super) fn unsigned_vote_from_core(vote: &CoreVote) -> Vote {
     Vote {
         epoch: vote.epoch,
         height: Height(vote.height.0),
-        round: some_round(vote.round),
+        round: round_or_zero(vote.round),
         kind: kind_from_core(vote.kind),
         block: value_from_core(&vote.value),
         validator: vote.validator.0,
@@ -91,7 +91,7 @@ pub(super) fn bare_vote_from_core(vote: &CoreVote) -> Vote {
 
 pub(super) fn vote_from_core(signed: &CoreSignedVote) -> SignedVote {
     SignedVote {
-        vote: bare_vote_from_core(&signed.message),
+        vote: unsigned_vote_from_core(&signed.message),
         signature: signed.signature,
     }
 }
@@ -117,11 +117,11 @@ pub(super) fn proposal_to_core(signed: &SignedProposal) -> CoreSignedProposal {
     CoreSignedProposal::new(message, signed.signature)
 }
 
-pub(super) fn bare_proposal_from_core(proposal: &CoreProposal) -> Proposal {
+pub(super) fn unsigned_proposal_from_core(proposal: &CoreProposal) -> Proposal {
     Proposal {
         epoch: proposal.epoch,
         height: Height(proposal.height.0),
-        round: some_round(proposal.round),
+        round: round_or_zero(proposal.round),
         block: proposal.value.0,
         valid_round: round_from_core(proposal.valid_round),
         proposer: proposal.proposer.0,
@@ -130,7 +130,7 @@ pub(super) fn bare_proposal_from_core(proposal: &CoreProposal) -> Proposal {
 
 pub(super) fn proposal_from_core(signed: &CoreSignedProposal) -> SignedProposal {
     SignedProposal {
-        proposal: bare_proposal_from_core(&signed.message),
+        proposal: unsigned_proposal_from_core(&signed.message),
         signature: signed.signature,
     }
 }
@@ -155,7 +155,7 @@ pub(super) fn polka_from_core(
     PolkaCertificate {
         epoch,
         height: Height(certificate.height.0),
-        round: some_round(certificate.round),
+        round: round_or_zero(certificate.round),
         block: certificate.value_id.0,
         signatures: certificate
             .polka_signatures
@@ -210,7 +210,7 @@ pub(super) fn round_certificate_from_core(
     RoundCertificate {
         epoch,
         height: Height(certificate.height.0),
-        round: some_round(certificate.round),
+        round: round_or_zero(certificate.round),
         kind,
         signatures: signatures.collect(),
     }
@@ -223,7 +223,7 @@ pub(super) fn commit_from_core(
     CommitCertificate {
         epoch,
         height: Height(certificate.height.0),
-        round: some_round(certificate.round),
+        round: round_or_zero(certificate.round),
         block: certificate.value_id.0,
         signatures: certificate
             .commit_signatures
@@ -242,10 +242,10 @@ pub(super) fn timer_to_core(kind: TimerKind, round: Round) -> Option<Timeout> {
         TimerKind::Rebroadcast => TimeoutKind::Rebroadcast,
         TimerKind::NextBlock
         | TimerKind::EmptyBlock
-        | TimerKind::Gather
-        | TimerKind::Suspect
-        | TimerKind::Behind
-        | TimerKind::Amnesia => {
+        | TimerKind::GatherTransactions
+        | TimerKind::DisconnectedLeader
+        | TimerKind::SyncDelay
+        | TimerKind::AmnesiaRetry => {
             return None;
         }
     };
@@ -262,7 +262,7 @@ pub(super) fn timer_from_core(timeout: Timeout) -> Option<(TimerKind, Round)> {
         TimeoutKind::Rebroadcast => TimerKind::Rebroadcast,
         TimeoutKind::FinalizeHeight(_) => return None,
     };
-    Some((kind, some_round(timeout.round)))
+    Some((kind, round_or_zero(timeout.round)))
 }
 
 /// Converts a log entry to the library's input. Returns `None` for the bytes of a block and for a
@@ -297,7 +297,7 @@ pub(super) fn entry_from_core(epoch: Epoch, input: &Input<Ctx>) -> Option<LogEnt
         Input::Vote(vote) => LogEntry::Vote(vote_from_core(vote)),
         Input::Proposal(proposal) => LogEntry::Proposal(proposal_from_core(proposal)),
         Input::ProposedValue(value, _) => LogEntry::Verdict(BlockVerdict {
-            round: some_round(value.round),
+            round: round_or_zero(value.round),
             valid_round: round_from_core(value.valid_round),
             proposer: value.proposer.0,
             block: value.value.0,
@@ -310,7 +310,7 @@ pub(super) fn entry_from_core(epoch: Epoch, input: &Input<Ctx>) -> Option<LogEnt
                 TimeoutKind::Precommit => StepTimer::Precommit,
                 TimeoutKind::Rebroadcast | TimeoutKind::FinalizeHeight(_) => return None,
             };
-            let round = some_round(timeout.round);
+            let round = round_or_zero(timeout.round);
             LogEntry::Timeout { kind, round }
         }
         Input::PolkaCertificate(certificate) => {

@@ -20,13 +20,13 @@ use bft_types::{
 
 use super::{Addr, BlockId, CoreHeight, CoreValidator, CoreValidators, Ctx, convert};
 use crate::{
+    committee::Committee,
     effect::FatalError,
     input::TimerKind,
     log_record::LogEntry,
     message::{PolkaCertificate, Proposal, RoundCertificate, SignedProposal, SignedVote, Vote},
     mutant,
-    signatures::{Contradiction, Signer},
-    validators::Committee,
+    signatures::{ConsensusSigner, Contradiction},
 };
 
 /// Capacity of the library's queue for messages of future heights. The queue is not used, because
@@ -60,7 +60,7 @@ pub(crate) enum CoreEvent {
     /// Broadcast a polka: a quorum's prevotes for one block.
     PublishPolka(PolkaCertificate),
     /// Broadcast the votes that made this node enter its round.
-    PublishRound(RoundCertificate),
+    PublishRoundCertificate(RoundCertificate),
     /// Set a timer. The driver chooses its duration.
     SetTimer(TimerKind, Round),
     /// Cancel a timer.
@@ -97,14 +97,14 @@ impl Core {
     pub(crate) fn new(
         height: Height,
         committee: Committee,
-        signer: &Signer,
+        signer: &ConsensusSigner,
         may_sign: bool,
     ) -> Self {
         let ctx = Ctx {
             epoch: committee.epoch(),
         };
         let params = Params {
-            address: Addr(signer.me()),
+            address: Addr(signer.public_key()),
             threshold_params: thresholds(&committee),
             value_payload: ValuePayload::ProposalAndParts,
             enabled: may_sign,
@@ -158,14 +158,14 @@ impl Core {
             .map(|certificate| convert::polka_from_core(self.committee.epoch(), certificate));
 
         Some(CoreLock {
-            round: convert::some_round(locked.round),
+            round: convert::round_or_zero(locked.round),
             block: locked.value.0,
             proof,
         })
     }
 
     /// Returns whether a quorum has prevoted or precommitted for a block, in any round.
-    pub(crate) fn is_backed(&self, block: &Hash) -> bool {
+    pub(crate) fn has_quorum_for(&self, block: &Hash) -> bool {
         let value = BlockId(*block);
 
         let mut polkas = self.state.driver.polka_certificates().iter();
@@ -181,7 +181,7 @@ impl Core {
 
     /// Returns Tendermint's locked value and valid value. The driver must not evict these blocks,
     /// because a recovery needs the first, and the core proposes the second again.
-    pub(crate) fn held_blocks(&self) -> Vec<Hash> {
+    pub(crate) fn locked_and_valid_blocks(&self) -> Vec<Hash> {
         let round_state = self.state.driver.round_state();
         round_state
             .locked
@@ -192,12 +192,12 @@ impl Core {
     }
 
     /// Returns whether the core signs and sends votes and proposals.
-    pub(crate) fn votes(&self) -> bool {
+    pub(crate) fn is_signing(&self) -> bool {
         self.state.params.enabled
     }
 
     /// Stops signing and sending for the rest of the height. The core still follows the rounds.
-    pub(crate) fn silence(&mut self) {
+    pub(crate) fn stop_signing(&mut self) {
         self.state.params.enabled = false;
     }
 
@@ -217,7 +217,7 @@ impl Core {
     pub(crate) fn apply(
         &mut self,
         input: CoreInput,
-        signer: &mut Signer,
+        signer: &mut ConsensusSigner,
     ) -> Result<Vec<CoreEvent>, FatalError> {
         let prevote_despite_lock = match &input {
             CoreInput::Entry(LogEntry::Verdict(verdict)) if mutant!(LockIgnored) => {
@@ -315,7 +315,7 @@ fn thresholds(committee: &Committee) -> ThresholdParams {
 }
 
 fn core_validators(committee: &Committee) -> CoreValidators {
-    let keys = committee.order().iter();
+    let keys = committee.proposers().iter();
     CoreValidators(keys.map(|key| CoreValidator(Addr(*key))).collect())
 }
 
@@ -344,7 +344,7 @@ fn evidence_from_core(evidence: &MisbehaviorEvidence<Ctx>) -> Vec<Evidence> {
 /// Performs the effects that the library yields while it processes one input.
 struct LibraryEffectHandler<'a> {
     committee: &'a Committee,
-    signer: &'a mut Signer,
+    signer: &'a mut ConsensusSigner,
     /// The block that the `LockIgnored` mutant prevotes for instead of nil. `None` in the product.
     prevote_despite_lock: Option<Hash>,
     /// The events for the driver so far.
@@ -404,9 +404,12 @@ impl LibraryEffectHandler<'_> {
                     LivenessMsg::PolkaCertificate(certificate) => {
                         CoreEvent::PublishPolka(convert::polka_from_core(epoch, certificate))
                     }
-                    LivenessMsg::SkipRoundCertificate(certificate) => CoreEvent::PublishRound(
-                        convert::round_certificate_from_core(epoch, certificate),
-                    ),
+                    LivenessMsg::SkipRoundCertificate(certificate) => {
+                        CoreEvent::PublishRoundCertificate(convert::round_certificate_from_core(
+                            epoch,
+                            certificate,
+                        ))
+                    }
                 });
                 resume.resume_with(())
             }
@@ -417,17 +420,18 @@ impl LibraryEffectHandler<'_> {
             }
             LibraryEffect::RepublishRoundCertificate(certificate, resume) => {
                 let certificate = convert::round_certificate_from_core(epoch, &certificate);
-                self.events.push(CoreEvent::PublishRound(certificate));
+                self.events
+                    .push(CoreEvent::PublishRoundCertificate(certificate));
                 resume.resume_with(())
             }
 
             // Signing.
             LibraryEffect::SignVote(vote, resume) => {
-                let signed = self.sign_vote(convert::bare_vote_from_core(&vote));
+                let signed = self.sign_vote(convert::unsigned_vote_from_core(&vote));
                 resume.resume_with(convert::vote_to_core(&signed))
             }
             LibraryEffect::SignProposal(proposal, resume) => {
-                let signed = self.sign_proposal(convert::bare_proposal_from_core(&proposal));
+                let signed = self.sign_proposal(convert::unsigned_proposal_from_core(&proposal));
                 resume.resume_with(convert::proposal_to_core(&signed))
             }
 
@@ -460,7 +464,7 @@ impl LibraryEffectHandler<'_> {
 
             // The block to propose, the write-ahead log, and the end of the height.
             LibraryEffect::GetValue(_, round, _, resume) => {
-                let round = convert::some_round(round);
+                let round = convert::round_or_zero(round);
                 self.events.push(CoreEvent::BuildBlock(round));
                 resume.resume_with(())
             }
@@ -541,11 +545,11 @@ impl LibraryEffectHandler<'_> {
     fn verify_signature(&self, message: &ConsensusMsg<Ctx>, signature: Signature) -> bool {
         match message {
             ConsensusMsg::Vote(vote) => self.signer.verify_vote(&SignedVote {
-                vote: convert::bare_vote_from_core(vote),
+                vote: convert::unsigned_vote_from_core(vote),
                 signature,
             }),
             ConsensusMsg::Proposal(proposal) => self.signer.verify_proposal(&SignedProposal {
-                proposal: convert::bare_proposal_from_core(proposal),
+                proposal: convert::unsigned_proposal_from_core(proposal),
                 signature,
             }),
         }

@@ -195,9 +195,9 @@ impl Proposal<Ctx> for CoreProposal {
 
 /// A placeholder for the library's proposal parts. Blocks are always sent whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NoPart;
+pub(crate) struct UnusedProposalPart;
 
-impl ProposalPart<Ctx> for NoPart {
+impl ProposalPart<Ctx> for UnusedProposalPart {
     fn is_first(&self) -> bool {
         true
     }
@@ -259,7 +259,7 @@ pub(crate) struct Ctx {
 impl Context for Ctx {
     type Address = Addr;
     type Height = CoreHeight;
-    type ProposalPart = NoPart;
+    type ProposalPart = UnusedProposalPart;
     type Proposal = CoreProposal;
     type Validator = CoreValidator;
     type ValidatorSet = CoreValidators;

@@ -40,12 +40,12 @@ fn only_consecutive_pauses_without_late_arrivals_refill_the_whole_credit() {
     ] {
         let mut credit = BlockCredit::new(PAUSE);
         drain(&mut credit, Now::ZERO);
-        for _ in 1..FUTILE_PAUSES {
+        for _ in 1..FUTILE_PAUSES_BEFORE_REFILL {
             credit.note_pause(PAUSE, Some(PAUSE));
         }
         assert_eq!(drain(&mut credit, Now::ZERO), 0, "{case}");
         credit.note_pause(ms(length), quiet.map(ms));
-        let refill = if is_futile { CREDIT_BLOCKS } else { 0 };
+        let refill = if is_futile { MAX_CREDIT_BLOCKS } else { 0 };
         assert_eq!(drain(&mut credit, Now::ZERO), refill, "{case}");
         credit.note_pause(PAUSE, Some(PAUSE));
         assert_eq!(drain(&mut credit, Now::ZERO), refill, "after {case}");

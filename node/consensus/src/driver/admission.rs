@@ -8,11 +8,11 @@ use bytes::Bytes;
 
 use super::{
     Driver, ProposalKey,
-    checks::{MAX_ROUNDS_AHEAD, MAX_SIGNED_PER_ROUND},
+    checks::{MAX_BLOCKS_PER_ROUND, MAX_ROUNDS_AHEAD},
 };
 use crate::{
-    epoch::{Standing, standing},
     message::{Message, Payload, Proposal, SignedProposal},
+    relative_position::{RelativePosition, relative_position},
 };
 
 /// Limits the bytes that are hashed during one round for one proposer's blocks of other rounds and
@@ -23,14 +23,14 @@ use crate::{
 const MAX_HASHED_BLOCKS: usize = 3;
 
 /// Returns whether a message is authenticated before it is used.
-pub(super) fn is_authenticated(position: Standing, message: &Message) -> bool {
+pub(super) fn requires_authentication(position: RelativePosition, message: &Message) -> bool {
     match position {
         // The driver knows only the validators of the current epoch.
-        Standing::LowerEpoch | Standing::NewerEpoch => false,
+        RelativePosition::OlderEpoch | RelativePosition::NewerEpoch => false,
         // A vote for a decided height still shows that its author is alive. The certificates and
         // blocks of such a height are useless, expensive to check, and can be replayed by any peer.
-        Standing::Past => matches!(message.payload, Payload::Vote(_)),
-        Standing::Current | Standing::Future | Standing::FarFuture => true,
+        RelativePosition::Past => matches!(message.payload, Payload::Vote(_)),
+        RelativePosition::Current | RelativePosition::Future | RelativePosition::FarFuture => true,
     }
 }
 
@@ -57,11 +57,11 @@ impl Driver {
         };
 
         match position {
-            Standing::Current | Standing::Future => Admission::Accept,
-            Standing::LowerEpoch => Admission::Ignore("of a superseded epoch"),
-            Standing::NewerEpoch => Admission::Ignore("of an unknown newer epoch"),
-            Standing::Past => Admission::Ignore("about a height that is decided"),
-            Standing::FarFuture => Admission::Ignore("about a height far ahead"),
+            RelativePosition::Current | RelativePosition::Future => Admission::Accept,
+            RelativePosition::OlderEpoch => Admission::Ignore("of a superseded epoch"),
+            RelativePosition::NewerEpoch => Admission::Ignore("of an unknown newer epoch"),
+            RelativePosition::Past => Admission::Ignore("about a height that is decided"),
+            RelativePosition::FarFuture => Admission::Ignore("about a height far ahead"),
         }
     }
 
@@ -69,7 +69,7 @@ impl Driver {
     ///
     /// Such a vote need not be relayed, because the other validators get it from its author. Any
     /// other vote may contradict one that its author sent to them, so they need a copy as evidence.
-    pub fn is_expected(&self, message: &Message) -> bool {
+    pub fn is_vote_for_sole_proposal(&self, message: &Message) -> bool {
         let (Payload::Vote(signed), Some(current)) = (&message.payload, &self.current) else {
             return false;
         };
@@ -83,7 +83,7 @@ impl Driver {
 
         // Only received proposals are listed. A known block in a round without any is taken to be
         // this node's own proposal.
-        let proposed_hashes = current.signed.get(&vote.round);
+        let proposed_hashes = current.proposed_hashes.get(&vote.round);
         proposed_hashes.is_none_or(|hashes| *hashes == [block])
     }
 
@@ -95,7 +95,8 @@ impl Driver {
             // If a validator has not voted lately, the proposer may be leaving it out. That
             // validator then depends on relays for the block.
             Payload::Proposal { .. } => {
-                message.round() == Round(0) && self.attendance.is_complete_below(message.height())
+                message.round() == Round(0)
+                    && self.attendance.have_all_voted_recently(message.height())
             }
             Payload::Polka(_) | Payload::Round(_) | Payload::Decided(_) => false,
         }
@@ -104,15 +105,15 @@ impl Driver {
     /// Returns how a message relates to the current epoch and height, and the result of its checks.
     ///
     /// A message that is exempt from authentication is accepted unchecked, so the caller must not
-    /// trust its contents. See [`is_authenticated`].
-    pub(super) fn classify(&mut self, message: &Message) -> (Option<Standing>, Admission) {
+    /// trust its contents. See [`requires_authentication`].
+    pub(super) fn classify(&mut self, message: &Message) -> (Option<RelativePosition>, Admission) {
         let Some(current) = &self.current else {
             return (None, Admission::Ignore("no height in progress"));
         };
 
         let own_position = (current.committee.epoch(), current.start.height);
-        let position = standing(own_position, (message.epoch(), message.height()));
-        let admission = if is_authenticated(position, message) {
+        let position = relative_position(own_position, (message.epoch(), message.height()));
+        let admission = if requires_authentication(position, message) {
             self.authenticate(position, message)
         } else {
             Admission::Accept
@@ -121,7 +122,7 @@ impl Driver {
     }
 
     /// Checks that a message of the current epoch is signed by that epoch's validators.
-    fn authenticate(&mut self, position: Standing, message: &Message) -> Admission {
+    fn authenticate(&mut self, position: RelativePosition, message: &Message) -> Admission {
         let Some(current) = &self.current else {
             return Admission::Ignore("no height in progress");
         };
@@ -159,12 +160,12 @@ impl Driver {
     /// Checks the proposer, the signature, the round and the block of a proposal, in that order.
     fn admit_proposal(
         &mut self,
-        position: Standing,
+        position: RelativePosition,
         signed: &SignedProposal,
         bytes: &Bytes,
     ) -> Admission {
         let proposal = &signed.proposal;
-        let is_current_height = position == Standing::Current;
+        let is_current_height = position == RelativePosition::Current;
 
         // The order of proposers depends on the previous block. A peer at an earlier height does
         // not know that order and relays the proposal in good faith, so the peer is not penalised.
@@ -178,7 +179,7 @@ impl Driver {
 
         // A proposal this far ahead is not kept. It only shows that this node is behind, so its
         // block is not worth hashing.
-        if position == Standing::FarFuture {
+        if position == RelativePosition::FarFuture {
             return Admission::Accept;
         }
 
@@ -205,10 +206,13 @@ impl Driver {
         }
 
         // A block for which a quorum has voted is always admitted, because it may be decided.
-        let is_within_limit = current.signed.get(&proposal.round).is_none_or(|hashes| {
-            hashes.len() < MAX_SIGNED_PER_ROUND || hashes.contains(&proposal.block)
-        });
-        if !is_within_limit && !current.core.is_backed(&proposal.block) {
+        let is_within_limit = current
+            .proposed_hashes
+            .get(&proposal.round)
+            .is_none_or(|hashes| {
+                hashes.len() < MAX_BLOCKS_PER_ROUND || hashes.contains(&proposal.block)
+            });
+        if !is_within_limit && !current.core.has_quorum_for(&proposal.block) {
             return Admission::Ignore("its proposer signed two other blocks of this round");
         }
 
@@ -232,7 +236,9 @@ impl Driver {
         // could use up the allowance of an honest proposer by replaying its proposals.
         let known_body = current.bodies.get(&proposal.block);
         let is_duplicate = is_current_height
-            && current.fed.contains(&ProposalKey::of(proposal))
+            && current
+                .proposals_in_core
+                .contains(&ProposalKey::of(proposal))
             && known_body.is_some_and(|body| body.bytes == bytes);
         if is_duplicate {
             return Admission::Accept;
@@ -241,19 +247,20 @@ impl Driver {
         // An oversized block need not be the sender's fault. An epoch record may raise the size
         // limit for a later height, or the sender may still be at a height with a higher limit.
         let is_oversized = bytes.len() > self.config.max_block_bytes;
-        let may_fit_another_limit = !is_current_height || bytes.len() <= self.highest_block_limit;
+        let may_fit_another_limit =
+            !is_current_height || bytes.len() <= self.highest_max_block_bytes;
         if is_oversized && may_fit_another_limit {
             return Admission::Ignore("larger than the limit of this node's height");
         }
 
         // Charge the allowance, unless the block is needed now or its hash is already cached.
         let is_needed_now = is_current_height
-            && (proposal.round == current_round || current.core.is_backed(&proposal.block));
-        let mut hashed_bytes = match current.hashed.get(&proposal.proposer) {
+            && (proposal.round == current_round || current.core.has_quorum_for(&proposal.block));
+        let mut hashed_bytes = match current.hashed_bytes_by_proposer.get(&proposal.proposer) {
             Some((round, hashed_bytes)) if *round == current_round => *hashed_bytes,
             _ => 0,
         };
-        if !is_needed_now && self.summaries.cached(bytes).is_none() {
+        if !is_needed_now && self.block_summaries.cached(bytes).is_none() {
             if hashed_bytes >= MAX_HASHED_BLOCKS * self.config.max_block_bytes {
                 return Admission::Ignore("its proposer sent too many blocks of other rounds");
             }
@@ -267,7 +274,7 @@ impl Driver {
             && let Some(current) = &mut self.current
         {
             current
-                .hashed
+                .hashed_bytes_by_proposer
                 .insert(proposal.proposer, (current_round, hashed_bytes));
         } else if is_current_height {
             self.note_if_wrong_body(proposal, bytes);
@@ -280,7 +287,7 @@ impl Driver {
     /// It is unknown who replaced the bytes. The proposer is blamed only if no peer delivers the
     /// real block before the round ends.
     fn note_if_wrong_body(&mut self, proposal: &Proposal, bytes: &Bytes) {
-        let summary = self.summaries.of(bytes);
+        let summary = self.block_summaries.get_or_read(bytes);
         if summary.is_some_and(|summary| summary.hash == proposal.block) {
             return;
         }
@@ -290,7 +297,7 @@ impl Driver {
 
         let current_round = current.core.round().unwrap_or_default();
         if proposal.round.0.saturating_sub(current_round.0) <= MAX_ROUNDS_AHEAD {
-            current.unmatched.insert(proposal.round);
+            current.rounds_with_wrong_body.insert(proposal.round);
         }
     }
 
@@ -305,7 +312,7 @@ impl Driver {
             return Admission::Reject("valid round is not an earlier one");
         }
 
-        let Some(summary) = self.summaries.of(bytes) else {
+        let Some(summary) = self.block_summaries.get_or_read(bytes) else {
             return Admission::Reject("block is malformed");
         };
         if summary.hash != proposal.block {

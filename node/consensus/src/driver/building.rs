@@ -10,7 +10,7 @@
 use axolotl_common::{Hash, Height, PublicKey, Round};
 use bytes::Bytes;
 
-use super::{Driver, Phase};
+use super::{Driver, HeightPhase};
 use crate::{
     bodies::BodyState,
     context::core::CoreInput,
@@ -29,11 +29,11 @@ const EMPTY_BLOCK_DELAY_DIVISOR: u32 = 3;
 impl Driver {
     /// Handles the core's request for a block to propose. The build starts at once, or after a
     /// delay in which transactions gather.
-    pub(super) fn build(&mut self, round: Round) {
+    pub(super) fn schedule_build(&mut self, round: Round) {
         let Some(current) = &mut self.current else {
             return;
         };
-        current.building = Some(round);
+        current.awaits_block_for = Some(round);
 
         // The log may contain the proposal for this round. If it does not, the block is requested
         // again at the end of the replay.
@@ -41,25 +41,28 @@ impl Driver {
             return;
         }
 
-        let mut delay = self.pace.left(self.now);
-        if self.only_heavy {
+        let mut delay = self.pace.gather_time_left(self.now);
+        if self.has_only_heavy_work {
             // Until the next heavy round is allowed, every block will be empty. Slow those down.
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, round);
             let max_delay = propose_timeout / EMPTY_BLOCK_DELAY_DIVISOR;
-            let until_heavy_round = self.heavy.pause_left(self.now);
+            let until_heavy_round = self.heavy_rounds.pause_left(self.now);
             delay = delay.max(until_heavy_round.min(max_delay));
         }
 
         if round == Round(0) && !delay.is_zero() {
-            self.set_timer(TimerKind::Gather, round, delay);
+            self.set_timer(TimerKind::GatherTransactions, round, delay);
         } else {
             self.start_build(round);
         }
     }
 
     /// Ends the delay in which transactions gather, and builds the block if it is still needed.
-    pub(super) fn gathered(&mut self, round: Round) {
-        let awaited_round = self.current.as_ref().and_then(|current| current.building);
+    pub(super) fn end_gathering(&mut self, round: Round) {
+        let awaited_round = self
+            .current
+            .as_ref()
+            .and_then(|current| current.awaits_block_for);
         if awaited_round == Some(round) {
             self.start_build(round);
         }
@@ -67,23 +70,23 @@ impl Driver {
 
     /// Requests a block, unless one from an earlier round is being built or waits to be proposed.
     fn start_build(&mut self, round: Round) {
-        let successor = self.successor();
+        let successor = self.choose_successor();
         let Some(current) = &mut self.current else {
             return;
         };
-        if current.build.is_some() || current.built.is_some() {
+        if current.build_in_progress.is_some() || current.unproposed_block.is_some() {
             return;
         }
 
-        current.build = Some(round);
-        self.pace.started(self.now);
+        current.build_in_progress = Some(round);
+        self.pace.note_build_started(self.now);
 
         let height = current.start.height;
-        self.out.push(Effect::BuildBlock {
+        self.effects.push(Effect::BuildBlock {
             height,
             round,
-            budget: self.budget.in_round(round),
-            allows_heavy: round == Round(0) && self.heavy.may_lead(self.now, height),
+            budget: self.build_budget.in_round(round),
+            allows_heavy: round == Round(0) && self.heavy_rounds.may_lead(self.now, height),
             // The `Validator` that owns this driver fills in the pending epoch record, if any.
             record: None,
             successor,
@@ -92,12 +95,12 @@ impl Driver {
 
     /// Records whether all waiting transactions are heavy. As soon as ordinary work arrives, this
     /// builds the block that was delayed because it would have been empty.
-    pub(super) fn note_only_heavy(&mut self, has_only_heavy_work: bool) {
-        self.only_heavy = has_only_heavy_work;
+    pub(super) fn on_only_heavy_work(&mut self, has_only_heavy_work: bool) {
+        self.has_only_heavy_work = has_only_heavy_work;
 
-        if !has_only_heavy_work && self.is_timer_set(TimerKind::Gather, Round(0)) {
-            self.cancel_timer(TimerKind::Gather, Round(0));
-            self.gathered(Round(0));
+        if !has_only_heavy_work && self.is_timer_set(TimerKind::GatherTransactions, Round(0)) {
+            self.cancel_timer(TimerKind::GatherTransactions, Round(0));
+            self.end_gathering(Round(0));
         }
     }
 
@@ -113,17 +116,17 @@ impl Driver {
 
         let is_from_current_leader =
             current.start.height == height && *current.committee.proposer(Round(0)) == builder;
-        let is_open = matches!(current.phase, Phase::Idle | Phase::Running);
+        let is_open = matches!(current.phase, HeightPhase::Idle | HeightPhase::Running);
         if !is_from_current_leader || !is_open {
             return Ok(());
         }
 
         // Without this limit, a Byzantine leader could stall the chain by announcing a heavy block
         // at every height.
-        if !self.heavy.may_follow(self.now, height) {
+        if !self.heavy_rounds.may_follow(self.now, height) {
             return Ok(());
         }
-        self.heavy.start(self.now, height);
+        self.heavy_rounds.start(self.now, height);
 
         // A propose timer that is already running has the ordinary timeout. Replace it.
         if self.is_timer_set(TimerKind::Propose, Round(0)) {
@@ -135,7 +138,7 @@ impl Driver {
 
     /// Gives up the heavy block if round 0 has ended without a decision.
     pub(super) fn review_heavy_round(&mut self) {
-        let has_failed = self.heavy.is_running() && self.round() > Some(Round(0));
+        let has_failed = self.heavy_rounds.is_running() && self.round() > Some(Round(0));
         if !has_failed {
             return;
         }
@@ -143,29 +146,32 @@ impl Driver {
             return;
         };
 
-        self.heavy.fail(self.now);
+        self.heavy_rounds.fail(self.now);
         if mutant!(HeavyBlockKept) {
             return;
         }
 
         // Later rounds have ordinary timeouts, so the heavy block would make them fail too.
-        current.built = None;
-        if let Some(round) = current.build.take_if(|round| *round == Round(0)) {
+        current.unproposed_block = None;
+        if let Some(round) = current
+            .build_in_progress
+            .take_if(|round| *round == Round(0))
+        {
             let height = current.start.height;
-            self.out.push(Effect::CancelBuild { height, round });
+            self.effects.push(Effect::CancelBuild { height, round });
         }
 
         // If this node proposes in the new round, its build could not start while the heavy block
         // was in the way. Start it now.
-        if let Some(round) = current.building
+        if let Some(round) = current.awaits_block_for
             && round > Round(0)
         {
             self.start_build(round);
         }
     }
 
-    /// Takes a block that this node has built, for [`Self::propose_built`] to propose.
-    pub(super) fn built(
+    /// Takes a block that this node has built, for [`Self::propose_built_block`] to propose.
+    pub(super) fn on_block_built(
         &mut self,
         height: Height,
         round: Round,
@@ -174,24 +180,27 @@ impl Driver {
         transactions: usize,
         gas: u64,
     ) {
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         let Some(current) = &mut self.current else {
             return;
         };
 
         // A build that was cancelled may still deliver its block.
-        if current.start.height != height || current.build != Some(round) {
+        if current.start.height != height || current.build_in_progress != Some(round) {
             return;
         }
-        current.build = None;
-        self.pace.built(transactions, gas);
+        current.build_in_progress = None;
+        self.pace.note_block_built(transactions, gas);
 
         // Peers would reject a proposal that fails these checks, and penalise this node for it.
-        let has_expected_header = self.summaries.of(&bytes).is_some_and(|summary| {
-            summary.hash == block && summary.height == height && summary.builder == me
-        });
+        let has_expected_header = self
+            .block_summaries
+            .get_or_read(&bytes)
+            .is_some_and(|summary| {
+                summary.hash == block && summary.height == height && summary.builder == me
+            });
         if has_expected_header && bytes.len() <= self.config.max_block_bytes {
-            current.built = Some((block, bytes));
+            current.unproposed_block = Some((block, bytes));
         } else {
             tracing::error!(%height, %round, %block, "the locally built block cannot be proposed");
         }
@@ -201,17 +210,17 @@ impl Driver {
     ///
     /// A block that was finished too late for its round is kept for this node's next round as the
     /// proposer. Otherwise a node that builds slowly would never propose.
-    pub(super) fn propose_built(&mut self) -> Result<(), FatalError> {
+    pub(super) fn propose_built_block(&mut self) -> Result<(), FatalError> {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let Some(round) = current.building else {
+        let Some(round) = current.awaits_block_for else {
             return Ok(());
         };
 
         // The core must not get a block whose proposal the signer would refuse to sign. The core
         // would cancel the propose timeout, and then wait for its own proposal for ever.
-        let signer_would_refuse = self.signer.is_late_to_propose(
+        let signer_would_refuse = self.signer.is_too_late_to_propose(
             current.start.validators.epoch(),
             current.start.height,
             round,
@@ -219,22 +228,22 @@ impl Driver {
         let core_awaits_block =
             current.core.round() == Some(round) && current.core.awaits_proposal();
         if signer_would_refuse || !core_awaits_block {
-            current.building = None;
+            current.awaits_block_for = None;
             return Ok(());
         }
 
-        let Some((block, bytes)) = current.built.take() else {
+        let Some((block, bytes)) = current.unproposed_block.take() else {
             return Ok(());
         };
-        current.building = None;
+        current.awaits_block_for = None;
 
         // Building has executed the block, so it is known to be valid. Log it before the proposal,
         // so that a replay which finds the proposal also finds the block.
-        let must_keep = current.core.held_blocks();
+        let must_keep = current.core.locked_and_valid_blocks();
         current
             .bodies
             .insert(block, bytes.clone(), BodyState::Valid, &must_keep);
-        self.append(LogEntry::Block { block, bytes });
-        self.feed(CoreInput::Propose { round, block })
+        self.append_to_log(LogEntry::Block { block, bytes });
+        self.feed_core(CoreInput::Propose { round, block })
     }
 }

@@ -10,7 +10,7 @@
 //!   limit, and its timestamp is not compared with this node's clock.
 //!
 //! A block that was not executed in time is neither valid nor invalid. No verdict is logged or
-//! cached for it ([`Verdict::NotYet`]), and the prevote for nil comes from the timeout.
+//! cached for it ([`ExecutionVerdict::NotYet`]), and the prevote for nil comes from the timeout.
 //!
 //! A slow execution extends the later rounds of its height, so that the block eventually fits:
 //! their timeouts grow to twice the execution time. This happens only if a quorum took part in the
@@ -21,11 +21,11 @@ use std::time::Duration;
 use axolotl_common::{Hash, PublicKey, Round, sim_assert};
 use bytes::Bytes;
 
-use super::{Current, Driver, Phase};
+use super::{CurrentHeight, Driver, HeightPhase};
 use crate::{
     bodies::BodyState,
     effect::{Effect, FatalError, ProposalFault},
-    input::{Now, TimerKind, Verdict},
+    input::{ExecutionVerdict, Now, TimerKind},
     liveness::timeout,
     log_record::LogEntry,
     mutant,
@@ -33,7 +33,7 @@ use crate::{
 
 /// Number of different blocks that are accepted and forwarded from the proposer of one round. The
 /// second block proves that the proposer equivocates, and more would prove nothing new.
-pub(super) const MAX_SIGNED_PER_ROUND: usize = 2;
+pub(super) const MAX_BLOCKS_PER_ROUND: usize = 2;
 
 /// A proposal is ignored if its round is further ahead than this. If the other validators really
 /// are in that round, their votes move this node there first.
@@ -41,13 +41,13 @@ pub(super) const MAX_ROUNDS_AHEAD: u32 = 64;
 
 /// The execution of a proposed block that is under way.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Check {
+pub(super) struct RunningBlockCheck {
     block: Hash,
     /// Round in which the execution started.
     round: Round,
-    since: Now,
+    started_at: Now,
     /// Whether the block has a quorum, and is therefore executed without a time limit.
-    backed: bool,
+    has_quorum: bool,
     /// Whether the block carries an epoch record.
     has_record: bool,
 }
@@ -63,7 +63,7 @@ impl Driver {
         let Some(current) = &mut self.current else {
             return;
         };
-        if !matches!(current.phase, Phase::Running) {
+        if !matches!(current.phase, HeightPhase::Running) {
             return;
         }
         let Some(round) = current.core.round() else {
@@ -71,35 +71,39 @@ impl Driver {
         };
 
         // If the core has moved to another round since the last review, close the previous round.
-        if current.round != Some(round) {
-            let ended_round = current.round.unwrap_or_default();
+        if current.last_reviewed_round != Some(round) {
+            let ended_round = current.last_reviewed_round.unwrap_or_default();
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, ended_round);
-            current.extend_timeouts_after_round(self.now, &self.signer.me(), propose_timeout);
+            current.extend_timeouts_after_round(
+                self.now,
+                &self.signer.public_key(),
+                propose_timeout,
+            );
 
-            if current.round.is_some() && current.was_block_withheld(ended_round) {
-                self.out.push(Effect::ProposalFault {
+            if current.last_reviewed_round.is_some() && current.was_block_withheld(ended_round) {
+                self.effects.push(Effect::ProposalFault {
                     proposer: *current.committee.proposer(ended_round),
                     fault: ProposalFault::Withheld,
                 });
             }
 
             // Keep only the entries for the new round and later ones.
-            current.unmatched = current.unmatched.split_off(&round);
-            current.round = Some(round);
+            current.rounds_with_wrong_body = current.rounds_with_wrong_body.split_off(&round);
+            current.last_reviewed_round = Some(round);
         }
 
-        if let Some(check) = &mut current.check {
+        if let Some(check) = &mut current.running_check {
             // A block that has gained a quorum may be decided, so its execution must finish.
-            let has_quorum = current.core.is_backed(&check.block);
-            if has_quorum && !check.backed && !mutant!(BackedBlockLimited) {
-                check.backed = true;
-                self.out.push(Effect::LiftCheckLimit {
+            let has_quorum = current.core.has_quorum_for(&check.block);
+            if has_quorum && !check.has_quorum && !mutant!(BackedBlockLimited) {
+                check.has_quorum = true;
+                self.effects.push(Effect::LiftCheckLimit {
                     height: current.start.height,
                     block: check.block,
                 });
             }
 
-            let may_continue = check.backed || check.round == round;
+            let may_continue = check.has_quorum || check.round == round;
             if may_continue || mutant!(CheckWithoutEnd) {
                 return;
             }
@@ -109,7 +113,7 @@ impl Driver {
                 && let Some(proposer) = body.first_proposer()
             {
                 let fault = ProposalFault::NotInTime;
-                self.out.push(Effect::ProposalFault { proposer, fault });
+                self.effects.push(Effect::ProposalFault { proposer, fault });
             }
         }
 
@@ -122,7 +126,10 @@ impl Driver {
         let Some(current) = &mut self.current else {
             return;
         };
-        sim_assert!(current.check.is_none(), "no other block is being executed");
+        sim_assert!(
+            current.running_check.is_none(),
+            "no other block is being executed"
+        );
 
         let Some((block, has_quorum)) = current.next_block_to_check(round) else {
             return;
@@ -133,22 +140,23 @@ impl Driver {
         body.state = BodyState::Checking;
         let bytes = body.bytes.clone();
 
-        let Some(summary) = self.summaries.of(&bytes) else {
+        let Some(summary) = self.block_summaries.get_or_read(&bytes) else {
             return;
         };
-        current.check = Some(Check {
+        current.running_check = Some(RunningBlockCheck {
             block,
             round,
-            since: self.now,
-            backed: has_quorum,
+            started_at: self.now,
+            has_quorum,
             has_record: summary.has_record,
         });
 
         // A block without a quorum may take as long as all three timeouts of the round together.
         // If the round ends sooner, the check is cancelled then.
         let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
-            .map(|kind| timeout(&self.config.timing, kind, round).max(current.stretch));
-        let round_duration = step_timeouts.iter().sum::<Duration>() + self.heavy.left(self.now);
+            .map(|kind| timeout(&self.config.timing, kind, round).max(current.min_timeout));
+        let round_duration =
+            step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now);
         let limit = if has_quorum && mutant!(BackedBlockLimited) {
             Some(Duration::from_millis(500))
         } else if has_quorum || mutant!(CheckWithoutEnd) {
@@ -157,28 +165,28 @@ impl Driver {
             Some(round_duration)
         };
 
-        self.out.push(Effect::CheckBlock {
+        self.effects.push(Effect::CheckBlock {
             height: current.start.height,
             round,
             block,
-            bytes,
+            block_bytes: bytes,
             builder: summary.builder,
-            limit,
+            time_limit: limit,
         });
     }
 
     /// Returns the bytes of `block`, if it is being executed and carries an epoch record that this
     /// node may still refuse to vote for.
-    pub(crate) fn first_hand(&self, block: &Hash) -> Option<&Bytes> {
+    pub(crate) fn block_with_refusable_record(&self, block: &Hash) -> Option<&Bytes> {
         let current = self.current.as_ref()?;
-        let check = current.check.as_ref()?;
+        let check = current.running_check.as_ref()?;
         if check.block != *block || !check.has_record {
             return None;
         }
 
         // Once the block has a quorum, other validators may be locked on it. Refusing the record
         // then could keep the height from ever being decided.
-        let has_quorum = check.backed || current.core.is_backed(block);
+        let has_quorum = check.has_quorum || current.core.has_quorum_for(block);
         if has_quorum && !mutant!(BackedChangeJudged) {
             return None;
         }
@@ -192,25 +200,25 @@ impl Driver {
         let Some(current) = &mut self.current else {
             return;
         };
-        let Some(check) = current.check.take() else {
+        let Some(check) = current.running_check.take() else {
             return;
         };
 
         if let Some(body) = current.bodies.get_mut(&check.block) {
             body.state = BodyState::Unchecked;
         }
-        self.out.push(Effect::CancelCheck {
+        self.effects.push(Effect::CancelCheck {
             height: current.start.height,
             block: check.block,
         });
     }
 
     /// Handles the result of a check at the current height, and passes the verdict to the core.
-    pub(super) fn checked(
+    pub(super) fn on_block_checked(
         &mut self,
         round: Round,
         block: Hash,
-        verdict: &Verdict,
+        verdict: &ExecutionVerdict,
     ) -> Result<(), FatalError> {
         let Some(current) = &mut self.current else {
             return Ok(());
@@ -219,13 +227,13 @@ impl Driver {
 
         // A check that was cancelled may still deliver its result, which is ignored.
         let Some(check) = current
-            .check
+            .running_check
             .take_if(|check| check.block == block && check.round == round)
         else {
             return Ok(());
         };
-        let execution_time = self.now.saturating_sub(check.since);
-        current.slowest = current.slowest.max(execution_time);
+        let execution_time = self.now.saturating_sub(check.started_at);
+        current.longest_execution = current.longest_execution.max(execution_time);
 
         // The block may have been evicted during its execution, to make room for other blocks.
         let Some(body) = current.bodies.get_mut(&block) else {
@@ -234,29 +242,29 @@ impl Driver {
         };
 
         match verdict {
-            Verdict::Valid => {
+            ExecutionVerdict::Valid => {
                 body.state = BodyState::Valid;
 
                 // Log the block before the core can vote for it, so that a node which restarts with
                 // a lock still has the locked block.
                 let bytes = body.bytes.clone();
-                self.append(LogEntry::Block { block, bytes });
-                self.tell_verdicts(block, true)?;
+                self.append_to_log(LogEntry::Block { block, bytes });
+                self.deliver_verdicts(block, true)?;
             }
-            Verdict::Invalid => {
+            ExecutionVerdict::Invalid => {
                 tracing::warn!(%height, %block, "a proposed block is invalid; voting nil");
                 body.state = BodyState::Invalid;
 
                 if let Some(proposer) = body.first_proposer() {
                     let fault = ProposalFault::Invalid;
-                    self.out.push(Effect::ProposalFault { proposer, fault });
+                    self.effects.push(Effect::ProposalFault { proposer, fault });
                 }
-                self.tell_verdicts(block, false)?;
+                self.deliver_verdicts(block, false)?;
             }
-            Verdict::NotYet => {
+            ExecutionVerdict::NotYet => {
                 // The block is executed again in a later round, or as soon as it has a quorum.
                 body.state = BodyState::Unchecked;
-                body.tried = Some(round);
+                body.inconclusive_round = Some(round);
             }
         }
 
@@ -265,13 +273,13 @@ impl Driver {
     }
 }
 
-impl Current {
+impl CurrentHeight {
     /// Returns the next block to execute, and whether it has a quorum.
     fn next_block_to_check(&self, round: Round) -> Option<(Hash, bool)> {
         let block_with_quorum = self
             .bodies
             .unchecked()
-            .find(|(block, _)| self.core.is_backed(block));
+            .find(|(block, _)| self.core.has_quorum_for(block));
         if let Some((block, _)) = block_with_quorum {
             return Some((*block, true));
         }
@@ -279,9 +287,9 @@ impl Current {
         // Without a quorum, only the first block of the round is executed, only once in the round,
         // and not at all if its proposer has equivocated. Otherwise a Byzantine proposer could keep
         // this node busy with any number of slow blocks.
-        let first_proposed = self.signed.get(&round)?.first()?;
+        let first_proposed = self.proposed_hashes.get(&round)?.first()?;
         let proposer = self.committee.proposer(round);
-        if self.banned.contains(proposer) && !mutant!(EverySignedBlockExecuted) {
+        if self.equivocating_proposers.contains(proposer) && !mutant!(EverySignedBlockExecuted) {
             return None;
         }
 
@@ -289,42 +297,43 @@ impl Current {
             .bodies
             .unchecked()
             .filter(|(block, _)| *block == first_proposed || mutant!(EverySignedBlockExecuted))
-            .find(|(_, body)| body.tried != Some(round))?;
+            .find(|(_, body)| body.inconclusive_round != Some(round))?;
         Some((*block, false))
     }
 
     /// Returns whether the proposal of a round has arrived only with bytes that are not its block.
     fn was_block_withheld(&self, round: Round) -> bool {
-        self.unmatched.contains(&round) && !self.signed.contains_key(&round)
+        self.rounds_with_wrong_body.contains(&round) && !self.proposed_hashes.contains_key(&round)
     }
 
     /// Raises the timeouts of later rounds to twice the longest execution of the round that has
     /// just ended, if a quorum took part in it. `propose_timeout` is that round's configured one.
     fn extend_timeouts_after_round(&mut self, now: Now, me: &PublicKey, propose_timeout: Duration) {
         let unfinished_execution = self
-            .check
+            .running_check
             .as_ref()
-            .map_or(Duration::ZERO, |check| now.saturating_sub(check.since));
-        let longest_execution = unfinished_execution.max(std::mem::take(&mut self.slowest));
+            .map_or(Duration::ZERO, |check| now.saturating_sub(check.started_at));
+        let longest_execution =
+            unfinished_execution.max(std::mem::take(&mut self.longest_execution));
 
-        let Some(ended_round) = self.round else {
+        let Some(ended_round) = self.last_reviewed_round else {
             return;
         };
 
         // A round without a quorum would have failed however long its timeouts were.
         let other_participants = self
-            .heard
+            .highest_round_seen
             .iter()
             .filter(|(validator, round)| **round >= ended_round && *validator != me)
             .count();
-        let participants = other_participants + usize::from(self.votes);
+        let participants = other_participants + usize::from(self.may_sign);
         if participants < self.committee.quorum() {
             return;
         }
 
         // Let the timeouts at most double. An unfinished execution has lasted for the whole round,
         // which is three timeouts, so without this cap they would grow sixfold in each round.
-        let cap = 2 * self.stretch.max(propose_timeout);
-        self.stretch = self.stretch.max((2 * longest_execution).min(cap));
+        let cap = 2 * self.min_timeout.max(propose_timeout);
+        self.min_timeout = self.min_timeout.max((2 * longest_execution).min(cap));
     }
 }

@@ -45,12 +45,13 @@ impl Driver {
 
         // The extension is zero unless this is a heavy round.
         let heavy_extension = match (kind, round) {
-            (TimerKind::Propose, Round(0)) => self.heavy.left(self.now),
+            (TimerKind::Propose, Round(0)) => self.heavy_rounds.time_left(self.now),
             // A validator whose prevote is needed may take twice as long as the others to execute
             // the block. So wait as long again as the round has taken, within its time limit.
-            (TimerKind::Prevote, Round(0)) => {
-                self.heavy.elapsed(self.now).min(self.heavy.left(self.now))
-            }
+            (TimerKind::Prevote, Round(0)) => self
+                .heavy_rounds
+                .elapsed(self.now)
+                .min(self.heavy_rounds.time_left(self.now)),
             _ => Duration::ZERO,
         };
 
@@ -62,7 +63,7 @@ impl Driver {
 
         // Slow executions override the configured maximum. Otherwise a block that takes longer than
         // the longest round could never be decided.
-        duration.max(current.stretch)
+        duration.max(current.min_timeout)
     }
 
     /// Returns the successor to name in this node's block, if the leader's term allows one.
@@ -70,41 +71,44 @@ impl Driver {
     /// Only validators that keep up with voting are candidates. Normally a candidate's proposals
     /// must reach a quorum much sooner than this node's. A node that is shutting down takes the
     /// best candidate in any case.
-    pub(super) fn successor(&self) -> Option<PublicKey> {
+    pub(super) fn choose_successor(&self) -> Option<PublicKey> {
         let current = self.current.as_ref()?;
         let next_height = current.start.height.next();
-        if !self.config.terms.allow_successor(next_height) {
+        if !self.config.leader_terms.allows_successor(next_height) {
             return None;
         }
 
         let validators = &current.start.validators;
         let is_candidate = |key: &PublicKey| self.attendance.keeps_up(key);
-        if self.leaves {
-            self.latencies.best_other(validators, is_candidate)
+        if self.is_shutting_down {
+            self.latencies.best_other_leader(validators, is_candidate)
         } else {
-            self.latencies.successor(validators, is_candidate)
+            self.latencies.faster_successor(validators, is_candidate)
         }
     }
 
     /// Records that this node is about to stop. A leader starts a block at once to name a
     /// successor, so that the others do not lose a round waiting for its next proposal.
-    pub(super) fn leave(&mut self) -> Result<(), FatalError> {
-        self.leaves = true;
+    pub(super) fn prepare_shutdown(&mut self) -> Result<(), FatalError> {
+        self.is_shutting_down = true;
 
-        if self.passes_lead_on() {
+        if self.is_transferring_leadership() {
             self.start_if_idle()?;
         }
         Ok(())
     }
 
     /// Returns whether this node is the leader, is about to stop, and can name a successor.
-    pub fn passes_lead_on(&self) -> bool {
-        self.leaves && self.votes() && self.is_leader() && self.successor().is_some()
+    pub fn is_transferring_leadership(&self) -> bool {
+        self.is_shutting_down
+            && self.is_voter()
+            && self.is_leader()
+            && self.choose_successor().is_some()
     }
 
     /// Returns two latencies of a validator: the last measured round-trip time, and the time from
     /// the arrival of the last leader's proposals to the arrival of the validator's prevotes.
     pub fn latencies_of(&self, validator: &PublicKey) -> (Option<Duration>, Option<Duration>) {
-        self.latencies.of(validator)
+        self.latencies.round_trip_and_prevote_delay(validator)
     }
 }

@@ -9,24 +9,24 @@ use axolotl_common::{
 
 use super::*;
 use crate::{
-    proposer::Terms,
+    proposer::LeaderTerms,
     test_support::{chain, key, set, testimony},
 };
 
-fn config(number: u8) -> Config {
-    Config {
+fn config(number: u8) -> ConsensusConfig {
+    ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
         timing: Timing::default(),
-        terms: Terms {
+        leader_terms: LeaderTerms {
             origin: Origin::ZERO,
-            blocks: 1_000,
-            min_blocks: None,
+            term_blocks: 1_000,
+            min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        summary: |_| None,
+        read_summary: |_| None,
     }
 }
 
@@ -64,7 +64,7 @@ fn signed(effects: &[Effect]) -> bool {
 }
 
 /// A driver at height 5, where 1 to 4 vote.
-fn at_height_five(config: Config) -> (Driver, Arc<ValidatorSet>) {
+fn at_height_five(config: ConsensusConfig) -> (Driver, Arc<ValidatorSet>) {
     let old = Arc::new(set(3, &[1, 2, 3, 4]));
     let mut driver = Driver::new(config);
     driver.replay(Now::ZERO, start(5, &old, None, 2), Vec::new());
@@ -74,25 +74,25 @@ fn at_height_five(config: Config) -> (Driver, Arc<ValidatorSet>) {
 #[test]
 fn a_running_node_that_becomes_a_validator_votes_only_after_the_amnesia_check() {
     let (mut driver, old) = at_height_five(config(5));
-    assert!(!driver.is_validator() && !driver.votes());
+    assert!(!driver.is_validator() && !driver.is_voter());
     let new = Arc::new(set(4, &[1, 2, 3, 5]));
-    let begin = Input::Begin(start(6, &new, Some(&old), 2));
+    let begin = Input::BeginHeight(start(6, &new, Some(&old), 2));
     let effects = driver.step(Now::ZERO, begin);
     assert!(effects.contains(&Effect::AskHighestVotes), "{effects:?}");
-    assert!(driver.is_validator() && !driver.votes());
-    let mut effects = driver.step(Now::ZERO, Input::Work(true));
+    assert!(driver.is_validator() && !driver.is_voter());
+    let mut effects = driver.step(Now::ZERO, Input::HasWork(true));
     // Validators that have left do not count.
     for from in [4, 1] {
         effects.extend(answer(&mut driver, from));
-        assert!(!driver.votes(), "an answer of {from} is not enough");
+        assert!(!driver.is_voter(), "an answer of {from} is not enough");
     }
     assert!(!signed(&effects), "{effects:?}");
     answer(&mut driver, 3);
-    assert!(driver.votes());
+    assert!(driver.is_voter());
     // The next height needs no answers any more.
-    let effects = driver.step(Now::ZERO, Input::Begin(start(7, &new, None, 2)));
+    let effects = driver.step(Now::ZERO, Input::BeginHeight(start(7, &new, None, 2)));
     assert!(!effects.contains(&Effect::AskHighestVotes), "{effects:?}");
-    assert!(driver.votes());
+    assert!(driver.is_voter());
 }
 
 #[test]
@@ -101,12 +101,12 @@ fn a_removed_validator_follows_the_rounds_without_signing() {
     for from in [2, 3] {
         answer(&mut driver, from);
     }
-    assert!(driver.votes());
+    assert!(driver.is_voter());
     let new = Arc::new(set(4, &[2, 3, 4, 5]));
-    let begin = Input::Begin(start(6, &new, Some(&old), 1));
+    let begin = Input::BeginHeight(start(6, &new, Some(&old), 1));
     let mut effects = driver.step(Now::ZERO, begin);
-    effects.extend(driver.step(Now::ZERO, Input::Work(true)));
-    assert!(!driver.is_validator() && !driver.votes());
+    effects.extend(driver.step(Now::ZERO, Input::HasWork(true)));
+    assert!(!driver.is_validator() && !driver.is_voter());
     assert!(!signed(&effects), "{effects:?}");
     assert_eq!(driver.round(), Some(Round(0)), "it follows the rounds");
 }
@@ -134,14 +134,14 @@ fn a_validator_signs_nothing_in_an_epoch_whose_record_names_another_volume() {
     };
     let (mut driver, old) = at_height_five(config(5));
     let (foreign, own) = (named(4, 77), named(6, 5));
-    let begin = Input::Begin(start(6, &foreign, Some(&old), 2));
+    let begin = Input::BeginHeight(start(6, &foreign, Some(&old), 2));
     let mut effects = driver.step(Now::ZERO, begin);
-    effects.extend(driver.step(Now::ZERO, Input::Work(true)));
+    effects.extend(driver.step(Now::ZERO, Input::HasWork(true)));
     for from in [1, 2, 3] {
         effects.extend(answer(&mut driver, from));
     }
-    assert_eq!(driver.other_volume(), Some(VolumeId([77; 16])));
-    assert!(driver.is_validator() && !driver.votes());
+    assert_eq!(driver.mismatched_volume(), Some(VolumeId([77; 16])));
+    assert!(driver.is_validator() && !driver.is_voter());
     assert!(!signed(&effects), "{effects:?}");
     assert!(
         !effects.contains(&Effect::AskHighestVotes),
@@ -150,15 +150,18 @@ fn a_validator_signs_nothing_in_an_epoch_whose_record_names_another_volume() {
     // A restart does not change this.
     let mut again = Driver::new(config(5));
     again.replay(Now::ZERO, start(6, &foreign, Some(&old), 2), Vec::new());
-    assert_eq!(again.other_volume(), Some(VolumeId([77; 16])));
-    assert!(!again.votes() && !again.awaits_answers());
+    assert_eq!(again.mismatched_volume(), Some(VolumeId([77; 16])));
+    assert!(!again.is_voter() && !again.awaits_amnesia_check());
     // A record that names this volume does.
-    driver.step(Now::ZERO, Input::Begin(start(7, &own, Some(&foreign), 2)));
+    driver.step(
+        Now::ZERO,
+        Input::BeginHeight(start(7, &own, Some(&foreign), 2)),
+    );
     for from in [1, 2] {
         answer(&mut driver, from);
     }
-    assert_eq!(driver.other_volume(), None);
-    assert!(driver.votes());
+    assert_eq!(driver.mismatched_volume(), None);
+    assert!(driver.is_voter());
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn a_removed_leader_is_succeeded_by_the_next_remaining_validator_of_the_old_set(
     // 2 has left, and so has 3, who would be next.
     let new = Arc::new(set(4, &[6, 5, 1, 4]));
     let begin = start(6, &new, Some(&old), 2);
-    driver.step(Now::ZERO, Input::Begin(begin.clone()));
+    driver.step(Now::ZERO, Input::BeginHeight(begin.clone()));
     assert_eq!(driver.proposer(), Some(key(4).public()));
     let mut again = Driver::new(config(4));
     again.replay(Now::ZERO, begin, Vec::new());

@@ -16,13 +16,16 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{CommitCertificate, Frontier, Gap, Round, sim_assert};
+use axolotl_common::{CommitCertificate, Frontier, FrontierGap, Round, sim_assert};
 
-use super::{Current, Driver, Outrun, Phase, ProposalKey, sealing::lock_in};
+use super::{
+    BehindFrontier, CurrentHeight, Driver, HeightPhase, ProposalKey, sealing::lock_from_log,
+};
 use crate::{
-    amnesia::{AmnesiaCheck, LogEnd, LossSign, Testimony},
-    bodies::{Bodies, BodyState, ProposedIn},
-    budget::FirstRound,
+    amnesia::{AmnesiaAnswer, AmnesiaCheck, LogEnd, LossEvidence},
+    bodies::{Bodies, BodyProposal, BodyState},
+    budget::FirstRoundOutcome,
+    committee::Committee,
     context::core::{Core, CoreInput},
     effect::{Effect, FatalError},
     input::{HeightStart, Now, TimerId, TimerKind},
@@ -30,13 +33,12 @@ use crate::{
     log_record::{LogEntry, LogRecord},
     message::SignedVote,
     mutant,
-    signatures::Signer,
-    validators::Committee,
+    signatures::ConsensusSigner,
 };
 
 impl Driver {
     /// Enters the first height of this process. `records` is the whole consensus log.
-    pub(super) fn first_height(
+    pub(super) fn enter_first_height(
         &mut self,
         now: Now,
         start: HeightStart,
@@ -46,7 +48,7 @@ impl Driver {
 
         // The amnesia check compares the answers of the peers with this node's highest logged vote
         // at the undecided height.
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         let height_and_epoch = (start.height, start.validators.epoch());
         let highest_own_vote = records
             .iter()
@@ -58,15 +60,15 @@ impl Driver {
             .filter(|signed| signed.vote.validator == me)
             .max_by_key(|signed| signed.vote.position());
         let log_end = LogEnd {
-            base: height_and_epoch,
-            own: highest_own_vote,
+            complete_from: height_and_epoch,
+            highest_own_vote,
         };
-        let lost_votes = self.remembered.votes;
-        self.amnesia = AmnesiaCheck::new(now, log_end, lost_votes);
+        let lost_votes = self.persisted_amnesia.votes;
+        self.amnesia_check = AmnesiaCheck::new(now, log_end, lost_votes);
 
         // A log that was only cut short still replays correctly up to its end. After any other
         // loss, a replay might not reproduce what this node signed, so nothing is replayed.
-        let is_replayable = lost_votes.is_none_or(|lost| lost.sign == LossSign::ShortLog);
+        let is_replayable = lost_votes.is_none_or(|lost| lost.sign == LossEvidence::ShortLog);
         records.retain(|record| {
             let is_of_this_height = (record.height, record.epoch) == height_and_epoch;
             is_replayable && is_of_this_height && record.entry != LogEntry::Seal
@@ -84,18 +86,22 @@ impl Driver {
             match &record.entry {
                 LogEntry::Vote(vote) => {
                     if !mutant!(AnswersNotReplayed) {
-                        self.highest.note(vote);
+                        self.highest_votes.note(vote);
                     }
-                    self.note_own(vote);
+                    self.note_own_vote(vote);
                 }
-                LogEntry::Seal => self.sealed = self.sealed.max(Some(record.epoch)),
+                LogEntry::Seal => self.sealed_epoch = self.sealed_epoch.max(Some(record.epoch)),
                 _ => {}
             }
         }
     }
 
     /// Moves on to a later height, or to a later epoch at the same height. Ignores any other start.
-    pub(super) fn begin(&mut self, now: Now, start: HeightStart) -> Result<(), FatalError> {
+    pub(super) fn advance_to_height(
+        &mut self,
+        now: Now,
+        start: HeightStart,
+    ) -> Result<(), FatalError> {
         if let Some(current) = &mut self.current {
             let next = (start.height, start.validators.epoch());
             if next <= (current.start.height, current.committee.epoch()) {
@@ -103,23 +109,23 @@ impl Driver {
             }
 
             let new_blocks = start.height.0 - current.start.height.0;
-            self.credit.spend(now, new_blocks);
+            self.block_credit.spend(now, new_blocks);
 
             // Report the core's evidence of equivocation now, or it would be dropped with the core.
             let evidence = current.core.take_evidence();
-            self.out
+            self.effects
                 .extend(evidence.into_iter().map(Effect::Misbehaviour));
 
             // All buffered messages belong to the old epoch, and do not count in the new one.
             if start.validators.epoch() != current.committee.epoch() {
-                self.future.clear();
+                self.future_messages.clear();
             }
 
             if mutant!(SealDropped) && current.start.height.next() < start.height {
-                self.sealed = None;
+                self.sealed_epoch = None;
             }
         }
-        self.abandon();
+        self.cancel_build_and_check();
 
         if let Some(head_certificate) = &start.last_certificate {
             // Adapt the build budget once per block. A new epoch at the same height brings the same
@@ -128,12 +134,12 @@ impl Driver {
                 && self.height() < Some(start.height);
             if is_new_block {
                 let outcome = self.first_round_outcome(head_certificate);
-                self.budget.decided(outcome);
+                self.build_budget.note_decided_height(outcome);
             }
 
             // The certificate may contain a precommit of this node's key that the log lacks.
-            if let Some(vote) = head_certificate.precommit_of(&self.signer.me()) {
-                self.own_vote_seen(vote);
+            if let Some(vote) = head_certificate.precommit_of(&self.signer.public_key()) {
+                self.check_own_vote(vote);
             }
         }
 
@@ -141,36 +147,36 @@ impl Driver {
     }
 
     /// Returns how round 0 of a decided height ended, as far as this node saw.
-    fn first_round_outcome(&self, certificate: &CommitCertificate) -> FirstRound {
+    fn first_round_outcome(&self, certificate: &CommitCertificate) -> FirstRoundOutcome {
         if certificate.round == Round(0) {
-            return FirstRound::Decided;
+            return FirstRoundOutcome::Decided;
         }
 
         let current = match &self.current {
             Some(current) if current.start.height == certificate.height => current,
             // This node skipped the height by sync, and saw none of its rounds.
-            _ => return FirstRound::NoProposal,
+            _ => return FirstRoundOutcome::NoProposal,
         };
 
-        if current.overran {
-            FirstRound::Overran
-        } else if current.signed.contains_key(&Round(0)) || self.is_leader() {
-            FirstRound::Failed
+        if current.was_executing_at_first_timeout {
+            FirstRoundOutcome::ExecutionOverran
+        } else if current.proposed_hashes.contains_key(&Round(0)) || self.is_leader() {
+            FirstRoundOutcome::ProposalFailed
         } else {
-            FirstRound::NoProposal
+            FirstRoundOutcome::NoProposal
         }
     }
 
     /// Cancels the build and the execution that are under way, and ends a heavy round.
-    pub(super) fn abandon(&mut self) {
-        self.heavy.end(self.now);
+    pub(super) fn cancel_build_and_check(&mut self) {
+        self.heavy_rounds.end(self.now);
         self.cancel_check();
 
         if let Some(current) = &mut self.current
-            && let Some(round) = current.build.take()
+            && let Some(round) = current.build_in_progress.take()
         {
             let height = current.start.height;
-            self.out.push(Effect::CancelBuild { height, round });
+            self.effects.push(Effect::CancelBuild { height, round });
         }
     }
 
@@ -189,83 +195,85 @@ impl Driver {
             self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
             self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
             self.config.max_block_bytes = limits.max_block_bytes;
-            self.highest_block_limit = self.highest_block_limit.max(limits.max_block_bytes);
+            self.highest_max_block_bytes = self.highest_max_block_bytes.max(limits.max_block_bytes);
         }
 
         // Bring the state that outlasts a height up to the new height and its validators.
         self.cancel_timers(|_| true);
-        self.signer.next_height();
+        self.signer.reset_for_new_height();
         if let Some(head_certificate) = &start.last_certificate {
-            self.amnesia.note_head(now, head_certificate);
+            self.amnesia_check.note_head(now, head_certificate);
         }
-        self.highest
-            .retain(&start.validators, start.previous_validators.as_deref());
-        self.attendance.enter(now, height, &start.validators);
-        self.latencies.enter(&start.validators);
-        self.suspects.retain(|key| start.validators.contains(key));
+        self.highest_votes
+            .retain_recent_validators(&start.validators, start.previous_validators.as_deref());
+        self.attendance.enter_height(now, height, &start.validators);
+        self.latencies.retain_validators(&start.validators);
+        self.suspected_validators
+            .retain(|key| start.validators.contains(key));
 
         // This core does not sign. It is replaced when the height opens.
-        let committee = Committee::new(&start, self.config.terms);
+        let committee = Committee::new(&start, self.config.leader_terms);
         let core = Core::new(height, committee.clone(), &self.signer, false);
 
         // A block that was built in the previous epoch may be invalid in the new one, even at the
         // same height. Only the mutant carries such a block over.
         let unproposed_block = match self.current.take() {
             Some(previous) if mutant!(BuiltBlockKept) && previous.start.height == height => {
-                previous.built
+                previous.unproposed_block
             }
             _ => None,
         };
 
-        self.current = Some(Current {
+        self.current = Some(CurrentHeight {
             start,
-            entered: now,
+            entered_at: now,
             committee,
             core,
-            phase: Phase::Held(records),
-            votes: false,
-            outrun: None,
+            phase: HeightPhase::AwaitingAmnesiaCheck(records),
+            may_sign: false,
+            behind_frontier: None,
             bodies: Bodies::new(self.config.max_block_bytes),
-            signed: BTreeMap::new(),
-            unmatched: BTreeSet::new(),
-            hashed: BTreeMap::new(),
-            banned: BTreeSet::new(),
-            check: None,
-            round: None,
-            slowest: Duration::ZERO,
-            overran: false,
-            stretch: Duration::ZERO,
-            heard: BTreeMap::new(),
-            fed: BTreeSet::new(),
-            building: None,
-            build: None,
-            built: unproposed_block,
+            proposed_hashes: BTreeMap::new(),
+            rounds_with_wrong_body: BTreeSet::new(),
+            hashed_bytes_by_proposer: BTreeMap::new(),
+            equivocating_proposers: BTreeSet::new(),
+            running_check: None,
+            last_reviewed_round: None,
+            longest_execution: Duration::ZERO,
+            was_executing_at_first_timeout: false,
+            min_timeout: Duration::ZERO,
+            highest_round_seen: BTreeMap::new(),
+            proposals_in_core: BTreeSet::new(),
+            awaits_block_for: None,
+            build_in_progress: None,
+            unproposed_block,
         });
 
         // Peers may have been seen beyond the new height too, and the timer for that was cancelled
         // with all the others.
         let retry_after = self.rebroadcast_interval();
-        let action = self.ahead.begin(height, retry_after);
-        self.act_ahead(action);
+        let action = self.peers_ahead.on_new_height(height, retry_after);
+        self.react_to_peers_ahead(action);
 
-        self.release(now)
+        self.try_open_height(now)
     }
 
     /// Opens the current height, if it is now known whether this node may sign there. Does nothing
     /// if the height is already open. A height of a sealed epoch is closed instead.
-    pub(super) fn release(&mut self, now: Now) -> Result<(), FatalError> {
+    pub(super) fn try_open_height(&mut self, now: Now) -> Result<(), FatalError> {
         if self.is_sealed() {
-            self.close();
+            self.close_sealed_height();
             return Ok(());
         }
 
-        let me = self.signer.me();
-        let is_excluded_from_epoch = self.other_volume().is_some() || self.lost_this_seal();
-        let is_behind_frontier = self.is_outrun();
+        let me = self.signer.public_key();
+        let is_excluded_from_epoch =
+            self.mismatched_volume().is_some() || self.has_lost_current_seal();
+        let is_behind_frontier = self.is_behind_frontier();
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let Phase::Held(records) = &mut current.phase else {
+        let HeightPhase::AwaitingAmnesiaCheck(records) = &mut current.phase else {
             return Ok(());
         };
 
@@ -273,17 +281,17 @@ impl Driver {
         // 0. The amnesia check cannot reveal that, because peers answer only with votes, and that
         // proposal precedes the first vote. So the node must not propose in round 0 again.
         let position = (current.start.validators.epoch(), current.start.height);
-        let lost_votes = self.amnesia.lost();
+        let lost_votes = self.amnesia_check.lost_votes();
         let may_have_proposed = lost_votes.is_some_and(|lost| lost.up_to == position);
         if may_have_proposed && !mutant!(LostProposalRepeated) {
-            self.signer.forgo_first_proposal(position);
+            self.signer.forbid_round_zero_proposal(position);
         }
 
         // Only a node that could sign has to wait. Evaluating the amnesia check also ends it, if
         // enough peers have answered.
         let is_eligible = current.committee.contains(&me) && !is_excluded_from_epoch;
-        let is_fit_validator = is_eligible && self.amnesia.may_sign(now, &me, &current.start);
-        if is_eligible && (self.amnesia.is_asking() || self.is_old_copy) {
+        let is_fit_validator = is_eligible && self.amnesia_check.may_sign(now, &me, &current.start);
+        if is_eligible && (self.amnesia_check.is_asking() || self.is_old_copy) {
             self.ask_for_highest_votes();
             return Ok(());
         }
@@ -291,23 +299,23 @@ impl Driver {
         // Behind the frontier, the core follows the rounds without signing. Keep the lock that this
         // node really took, because the core's lock may move on.
         let records = std::mem::take(records);
-        current.outrun = if is_fit_validator && is_behind_frontier {
-            let lock = lock_in(&records, &me, current);
-            Some(Outrun { lock })
+        current.behind_frontier = if is_fit_validator && is_behind_frontier {
+            let lock = lock_from_log(&records, &me, current);
+            Some(BehindFrontier { lock })
         } else {
             None
         };
 
         let may_sign = is_fit_validator && !is_behind_frontier;
-        current.phase = Phase::Idle;
-        current.votes = may_sign;
+        current.phase = HeightPhase::Idle;
+        current.may_sign = may_sign;
         current.core = Core::new(
             current.start.height,
             current.committee.clone(),
             &self.signer,
             may_sign,
         );
-        self.cancel_timer(TimerKind::Amnesia, Round(0));
+        self.cancel_timer(TimerKind::AmnesiaRetry, Round(0));
 
         if !records.is_empty() {
             self.replay_records(records)?;
@@ -319,9 +327,9 @@ impl Driver {
     /// Sends the question of the amnesia check, at most once per interval. Without that limit, each
     /// answer that leaves the check incomplete would trigger the question again.
     fn ask_for_highest_votes(&mut self) {
-        if !self.is_timer_set(TimerKind::Amnesia, Round(0)) {
-            self.out.push(Effect::AskHighestVotes);
-            self.set_timer(TimerKind::Amnesia, Round(0), AMNESIA_INTERVAL);
+        if !self.is_timer_set(TimerKind::AmnesiaRetry, Round(0)) {
+            self.effects.push(Effect::AskHighestVotes);
+            self.set_timer(TimerKind::AmnesiaRetry, Round(0), AMNESIA_INTERVAL);
         }
     }
 
@@ -331,7 +339,7 @@ impl Driver {
         let is_idle = self
             .current
             .as_ref()
-            .is_some_and(|current| matches!(current.phase, Phase::Idle));
+            .is_some_and(|current| matches!(current.phase, HeightPhase::Idle));
         if !is_idle {
             return Ok(());
         }
@@ -339,7 +347,7 @@ impl Driver {
         let pause = self.pause_before_first_round();
         if pause.is_zero() {
             self.start_or_wait_for_work()
-        } else if self.work && self.may_skip_pause() {
+        } else if self.has_work && self.may_skip_pause() {
             self.start_if_idle()
         } else {
             self.set_timer(TimerKind::NextBlock, Round(0), pause);
@@ -353,15 +361,15 @@ impl Driver {
             return Ok(());
         };
 
-        for message in self.future.take(height) {
-            self.receive_current(message)?;
+        for message in self.future_messages.take(height) {
+            self.on_current_height_message(message)?;
         }
         Ok(())
     }
 
     /// Records whether there is work. Work starts the first round, unless it must await the pause.
     pub(super) fn on_work(&mut self, has_work: bool) -> Result<(), FatalError> {
-        self.work = has_work;
+        self.has_work = has_work;
 
         let is_pausing = self.is_timer_set(TimerKind::NextBlock, Round(0));
         if has_work && (!is_pausing || self.may_skip_pause()) {
@@ -384,28 +392,32 @@ impl Driver {
     fn may_skip_pause(&self) -> bool {
         // A pause collects few transactions at light load, and none from clients that each wait for
         // a receipt before they send again.
-        let is_pause_useless = self.pace.is_light() || self.credit.are_receipts_awaited();
+        let is_pause_useless =
+            self.pace.is_load_light() || self.block_credit.are_receipts_awaited();
 
-        self.may_shorten_pause() && is_pause_useless && self.credit.covers_block(self.now)
+        self.may_shorten_pause() && is_pause_useless && self.block_credit.covers_block(self.now)
     }
 
     /// Handles a pause that has run to its end, and records whether it collected any transactions.
     fn end_pause(&mut self) -> Result<(), FatalError> {
         // Only the leader knows how long the pause really was. Another node records a pause only
         // if there is no work, which shows that the chain is idle.
-        let can_assess_pause = self.may_shorten_pause() || !self.work;
+        let can_assess_pause = self.may_shorten_pause() || !self.has_work;
 
         if can_assess_pause && let Some(current) = &self.current {
             // Only a transaction that arrived after the last block was started can be a client's
             // reaction to a receipt. If transactions that the block left behind counted too, the
             // leader would skip the pause and retry them in a tight loop for ever.
-            let last_arrival = self.now.saturating_sub(self.quiet);
-            let has_new_work =
-                self.work && !self.only_heavy && self.pace.is_since_last(last_arrival);
+            let last_arrival = self.now.saturating_sub(self.time_since_last_transaction);
+            let has_new_work = self.has_work
+                && !self.has_only_heavy_work
+                && self.pace.is_after_last_block_start(last_arrival);
 
-            let pause_length = self.now.saturating_sub(current.entered);
-            self.credit
-                .note_pause(pause_length, has_new_work.then_some(self.quiet));
+            let pause_length = self.now.saturating_sub(current.entered_at);
+            self.block_credit.note_pause(
+                pause_length,
+                has_new_work.then_some(self.time_since_last_transaction),
+            );
         }
 
         self.start_or_wait_for_work()
@@ -423,13 +435,13 @@ impl Driver {
             .current
             .as_ref()
             .and_then(|current| current.start.limits?.fixed_fee_gas_limit);
-        let batch_gas = self.pace.batch_gas(self.backlog, gas_limit);
+        let batch_gas = self.pace.batch_gas(self.backlog_transactions, gas_limit);
         self.pace.pause(self.now, batch_gas, full_pause)
     }
 
     /// Starts the first round if a block is needed now, or else sets the timer for an empty block.
     fn start_or_wait_for_work(&mut self) -> Result<(), FatalError> {
-        if self.work || self.passes_lead_on() {
+        if self.has_work || self.is_transferring_leadership() {
             return self.start_if_idle();
         }
 
@@ -443,14 +455,14 @@ impl Driver {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        if !matches!(current.phase, Phase::Idle) {
+        if !matches!(current.phase, HeightPhase::Idle) {
             return Ok(());
         }
 
-        current.phase = Phase::Running;
+        current.phase = HeightPhase::Running;
         self.cancel_timer(TimerKind::NextBlock, Round(0));
         self.cancel_timer(TimerKind::EmptyBlock, Round(0));
-        self.feed(CoreInput::Start)
+        self.feed_core(CoreInput::Start)
     }
 
     /// Replays the log records of the current height into a new core. The core regains its round
@@ -465,7 +477,7 @@ impl Driver {
         );
 
         // The core logs its inputs during a replay too. These records must not be appended twice.
-        self.logged = Some(records.iter().map(LogRecord::encode).collect());
+        self.records_in_replay = Some(records.iter().map(LogRecord::encode).collect());
         let entries: Vec<LogEntry> = records.into_iter().map(|record| record.entry).collect();
 
         // Before the core runs, the signer must know what it has signed, so that it refuses to sign
@@ -474,17 +486,17 @@ impl Driver {
         current.restore_blocks(&entries);
         current.restore_proposals(&entries);
 
-        current.phase = Phase::Running;
+        current.phase = HeightPhase::Running;
         current.core.begin_replay(&entries);
-        self.feed(CoreInput::Start)?;
+        self.feed_core(CoreInput::Start)?;
         for entry in entries {
             if self.is_decided() {
                 break;
             }
-            self.feed(CoreInput::Entry(entry))?;
+            self.feed_core(CoreInput::Entry(entry))?;
         }
 
-        self.logged = None;
+        self.records_in_replay = None;
         let Some(current) = &mut self.current else {
             return Ok(());
         };
@@ -492,19 +504,19 @@ impl Driver {
 
         // No block is built during a replay, because the log may contain the proposal. If the core
         // asked for a block and still waits for it, build the block now.
-        if let Some(round) = current.building.take()
+        if let Some(round) = current.awaits_block_for.take()
             && current.core.round() == Some(round)
             && current.core.awaits_proposal()
         {
-            self.build(round);
+            self.schedule_build(round);
         }
         Ok(())
     }
 
     /// Handles a timer that has fired.
-    pub(super) fn elapsed(&mut self, now: Now, id: TimerId) -> Result<(), FatalError> {
+    pub(super) fn on_timer(&mut self, now: Now, id: TimerId) -> Result<(), FatalError> {
         // A timer can fire just before its cancellation takes effect.
-        if self.height() != Some(id.height) || !self.timers.remove(&id) {
+        if self.height() != Some(id.height) || !self.active_timers.remove(&id) {
             return Ok(());
         }
 
@@ -512,28 +524,29 @@ impl Driver {
         // large for the round. The build budget is reduced for that when the height ends.
         let is_first_propose_timeout = id.kind == TimerKind::Propose && id.round == Round(0);
         if is_first_propose_timeout && let Some(current) = &mut self.current {
-            current.overran = current.build.is_some() || current.check.is_some();
+            current.was_executing_at_first_timeout =
+                current.build_in_progress.is_some() || current.running_check.is_some();
         }
 
         match id.kind {
             TimerKind::NextBlock => self.end_pause(),
             TimerKind::EmptyBlock => self.start_if_idle(),
-            TimerKind::Gather => {
-                self.gathered(id.round);
+            TimerKind::GatherTransactions => {
+                self.end_gathering(id.round);
                 Ok(())
             }
-            TimerKind::Suspect => self.end_grace_period(),
-            TimerKind::Amnesia => self.release(now),
-            TimerKind::Behind => {
+            TimerKind::DisconnectedLeader => self.end_grace_period(),
+            TimerKind::AmnesiaRetry => self.try_open_height(now),
+            TimerKind::SyncDelay => {
                 let retry_after = self.rebroadcast_interval();
-                let action = self.ahead.elapsed(id.height, retry_after);
-                self.act_ahead(action);
+                let action = self.peers_ahead.on_timer(id.height, retry_after);
+                self.react_to_peers_ahead(action);
                 Ok(())
             }
             TimerKind::Propose
             | TimerKind::Prevote
             | TimerKind::Precommit
-            | TimerKind::Rebroadcast => self.feed(CoreInput::Timer {
+            | TimerKind::Rebroadcast => self.feed_core(CoreInput::Timer {
                 kind: id.kind,
                 round: id.round,
             }),
@@ -545,20 +558,20 @@ impl Driver {
     /// Such reports matter even after the amnesia check has passed. Two processes that start
     /// together with the same key both pass the check. Gossip treats them as one peer, so this
     /// report may be the only way in which one process learns of the other's votes.
-    pub(super) fn highest_vote_seen(
+    pub(super) fn on_amnesia_answer(
         &mut self,
         now: Now,
-        answer: &Testimony,
+        answer: &AmnesiaAnswer,
     ) -> Result<(), FatalError> {
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         if answer.from == me {
             return Ok(());
         }
 
-        if let Some(signed) = answer.vote {
+        if let Some(signed) = answer.highest_vote {
             // An answer with a forged vote must not count towards passing the check.
             let is_genuine = || signed.vote.validator == me && self.signer.verify_vote(&signed);
-            if self.amnesia.is_asking() && !is_genuine() {
+            if self.amnesia_check.is_asking() && !is_genuine() {
                 tracing::warn!(
                     from = %answer.from,
                     "the response to the amnesia check has a vote that is not ours"
@@ -566,22 +579,22 @@ impl Driver {
                 return Ok(());
             }
 
-            self.own_vote_seen(signed);
+            self.check_own_vote(signed);
         }
 
-        self.amnesia.answer(answer);
-        self.release(now)
+        self.amnesia_check.note_answer(answer);
+        self.try_open_height(now)
     }
 
     /// Returns whether the frontier forbids signing at the current height.
-    pub(super) fn is_outrun(&self) -> bool {
-        match self.gap() {
+    pub(super) fn is_behind_frontier(&self) -> bool {
+        match self.gap_to_frontier() {
             // A certificate for the current height itself does not forbid signing. The only node
             // that has the block may withhold it, and the others must then decide it again. They
             // cannot decide another block, since the certificate's signers are locked or unfit.
-            Gap::None | Gap::LastBlock => false,
-            Gap::Blocks => !mutant!(SignedBelowFrontier),
-            Gap::Epoch | Gap::Timeline | Gap::Fork => true,
+            FrontierGap::None | FrontierGap::LastBlock => false,
+            FrontierGap::Blocks => !mutant!(SignedBelowFrontier),
+            FrontierGap::Epoch | FrontierGap::Timeline | FrontierGap::Fork => true,
         }
     }
 
@@ -592,30 +605,32 @@ impl Driver {
             self.frontier = Some(proven);
         }
 
-        if !self.is_outrun() {
+        if !self.is_behind_frontier() {
             return;
         }
 
         // Read the lock first: once this node has stopped signing, the core's lock no longer counts
         // as precommitted.
-        let lock = self.precommitted();
+        let lock = self.precommitted_lock();
         if let Some(current) = &mut self.current
-            && current.votes
+            && current.may_sign
         {
-            current.core.silence();
-            current.votes = false;
-            current.building = None;
-            current.outrun = Some(Outrun { lock });
+            current.core.stop_signing();
+            current.may_sign = false;
+            current.awaits_block_for = None;
+            current.behind_frontier = Some(BehindFrontier { lock });
         }
     }
 
     /// Stops signing if a vote has a valid signature of this node's key, but is not in the log.
-    pub(super) fn own_vote_seen(&mut self, signed: SignedVote) {
-        let is_missing_from_log = signed.vote.validator == self.signer.me()
-            && self.amnesia.is_above_log(self.last_vote, &signed);
+    pub(super) fn check_own_vote(&mut self, signed: SignedVote) {
+        let is_missing_from_log = signed.vote.validator == self.signer.public_key()
+            && self
+                .amnesia_check
+                .is_missing_from_log(self.last_own_vote, &signed);
 
         if is_missing_from_log && self.signer.verify_vote(&signed) {
-            self.found_unfit(signed);
+            self.mark_unfit(signed);
         }
     }
 }
@@ -624,8 +639,11 @@ impl Driver {
 ///
 /// # Errors
 /// If the log has two different signatures of this node for the same step of a round.
-fn restore_own_signatures(signer: &mut Signer, entries: &[LogEntry]) -> Result<(), FatalError> {
-    let me = signer.me();
+fn restore_own_signatures(
+    signer: &mut ConsensusSigner,
+    entries: &[LogEntry],
+) -> Result<(), FatalError> {
+    let me = signer.public_key();
 
     for entry in entries {
         let is_consistent = match entry {
@@ -644,12 +662,12 @@ fn restore_own_signatures(signer: &mut Signer, entries: &[LogEntry]) -> Result<(
     Ok(())
 }
 
-impl Current {
+impl CurrentHeight {
     /// Restores the logged blocks. Only valid blocks are logged, so none is executed again.
     fn restore_blocks(&mut self, entries: &[LogEntry]) {
         for entry in entries {
             if let LogEntry::Block { block, bytes } = entry {
-                let must_keep = self.core.held_blocks();
+                let must_keep = self.core.locked_and_valid_blocks();
                 self.bodies
                     .insert(*block, bytes.clone(), BodyState::Valid, &must_keep);
             }
@@ -663,20 +681,20 @@ impl Current {
             match entry {
                 LogEntry::Proposal(signed) => {
                     let proposal = &signed.proposal;
-                    self.fed.insert(ProposalKey::of(proposal));
+                    self.proposals_in_core.insert(ProposalKey::of(proposal));
 
-                    let proposed_hashes = self.signed.entry(proposal.round).or_default();
+                    let proposed_hashes = self.proposed_hashes.entry(proposal.round).or_default();
                     if !proposed_hashes.contains(&proposal.block) {
                         proposed_hashes.push(proposal.block);
                     }
                 }
                 LogEntry::Verdict(verdict) => {
                     if let Some(body) = self.bodies.get_mut(&verdict.block) {
-                        body.propose(ProposedIn {
+                        body.add_proposal(BodyProposal {
                             round: verdict.round,
                             valid_round: verdict.valid_round,
                             proposer: verdict.proposer,
-                            delivered: true,
+                            is_verdict_delivered: true,
                         });
                     }
                 }

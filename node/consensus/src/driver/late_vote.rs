@@ -21,7 +21,7 @@ impl Driver {
     /// Prevotes for the decided block, if this node may sign and has not voted at this height. The
     /// block must have been found valid.
     pub(super) fn vote_late(&mut self, certificate: &CommitCertificate) {
-        let has_voted = self.last_vote.is_some_and(|last| {
+        let has_voted = self.last_own_vote.is_some_and(|last| {
             (last.vote.height, last.vote.epoch) >= (certificate.height, certificate.epoch)
         });
         if !self.core_is_signing() || has_voted || self.is_replaying() || mutant!(OvertakenSilent) {
@@ -34,13 +34,13 @@ impl Driver {
             round: certificate.round,
             kind: VoteKind::Prevote,
             block: Some(certificate.block),
-            validator: self.signer.me(),
+            validator: self.signer.public_key(),
         };
 
         // A refusal is harmless. The signer refuses only if this node has already signed for this
         // step or a later one, and then the others need no further sign that it is alive.
         if let Ok(Some(signed)) = self.signer.sign_vote(vote) {
-            self.append(LogEntry::Vote(signed));
+            self.append_to_log(LogEntry::Vote(signed));
             self.broadcast(Payload::Vote(signed));
         }
     }

@@ -7,39 +7,40 @@ use axolotl_common::{CommitCertificate, Hash, Height, sim_assert};
 use bytes::Bytes;
 
 use super::{
-    Admission, Driver, ProposalKey, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND,
+    Admission, Driver, ProposalKey, admission::requires_authentication,
+    checks::MAX_BLOCKS_PER_ROUND,
 };
 use crate::{
-    amnesia::LossSign,
-    bodies::{BodyState, ProposedIn},
+    amnesia::LossEvidence,
+    bodies::{BodyProposal, BodyState},
     context::core::CoreInput,
     effect::{Effect, FatalError},
-    epoch::Standing,
     input::Now,
     log_record::LogEntry,
     message::{Message, Payload, SignedProposal, SignedVote},
+    relative_position::RelativePosition,
 };
 
 impl Driver {
     /// Handles a message from a peer, of any epoch and height.
-    pub(super) fn receive(&mut self, now: Now, message: Message) -> Result<(), FatalError> {
+    pub(super) fn on_message(&mut self, now: Now, message: Message) -> Result<(), FatalError> {
         let (Some(position), Admission::Accept) = self.classify(&message) else {
             return Ok(());
         };
 
         // Only an authenticated message says anything about its author.
-        if is_authenticated(position, &message) {
+        if requires_authentication(position, &message) {
             if let Payload::Vote(signed) = &message.payload {
-                self.highest.note(signed);
-                self.attendance.note(now, signed);
+                self.highest_votes.note(signed);
+                self.attendance.note_vote(now, signed);
                 self.latencies.note_vote(now, &signed.vote);
             }
-            if position == Standing::Current {
+            if position == RelativePosition::Current {
                 self.note_author_active(&message);
             }
 
             // The core already has everything that this process has sent.
-            if message.author() == Some(&self.signer.me()) {
+            if message.author() == Some(&self.signer.public_key()) {
                 self.check_own_message(position, &message);
                 return Ok(());
             }
@@ -48,22 +49,26 @@ impl Driver {
         match position {
             // The last votes of a height usually arrive just after its decision. They do not mean
             // that their sender is stuck.
-            Standing::Past if self.has_just_entered_height(now) => {}
-            Standing::LowerEpoch | Standing::Past => self.send_head_certificate(now),
-            Standing::NewerEpoch => self.request_sync_for_newer_epoch(now, message.height()),
-            Standing::Future => {
+            RelativePosition::Past if self.has_just_entered_height(now) => {}
+            RelativePosition::OlderEpoch | RelativePosition::Past => {
+                self.send_head_certificate(now)
+            }
+            RelativePosition::NewerEpoch => {
+                self.request_sync_for_newer_epoch(now, message.height())
+            }
+            RelativePosition::Future => {
                 self.note_peer_at_height(message.height());
                 self.buffer_for_core(message);
             }
-            Standing::FarFuture => self.note_peer_at_height(message.height()),
+            RelativePosition::FarFuture => self.note_peer_at_height(message.height()),
             // The core takes no input now, but a commit certificate can still trigger a sync.
-            Standing::Current if self.is_sealed() || self.awaits_answers() => {
+            RelativePosition::Current if self.is_sealed() || self.awaits_amnesia_check() => {
                 if let Payload::Decided(certificate) = &message.payload {
                     self.note_peer_at_height(certificate.height.next());
                 }
                 self.buffer_for_core(message);
             }
-            Standing::Current => self.receive_current(message)?,
+            RelativePosition::Current => self.on_current_height_message(message)?,
         }
         Ok(())
     }
@@ -73,17 +78,17 @@ impl Driver {
     fn buffer_for_core(&mut self, message: Message) {
         let is_commit_certificate = matches!(message.payload, Payload::Decided(_));
         if !is_commit_certificate && !self.is_sealed() {
-            self.future.push(message);
+            self.future_messages.push(message);
         }
     }
 
     /// Passes a message of the current height to the core, and starts the first round if necessary.
-    pub(super) fn receive_current(&mut self, message: Message) -> Result<(), FatalError> {
-        sim_assert!(!self.awaits_answers(), "the height has been opened");
+    pub(super) fn on_current_height_message(&mut self, message: Message) -> Result<(), FatalError> {
+        sim_assert!(!self.awaits_amnesia_check(), "the height has been opened");
 
         // A buffered message was admitted at an earlier height, where this height's proposers and
         // limits were not known yet. So check it again.
-        if self.classify(&message) != (Some(Standing::Current), Admission::Accept) {
+        if self.classify(&message) != (Some(RelativePosition::Current), Admission::Accept) {
             return Ok(());
         }
         if self.is_decided() {
@@ -101,30 +106,33 @@ impl Driver {
         self.start_if_idle()?;
 
         match message.payload {
-            Payload::Vote(vote) => self.feed(CoreInput::Entry(LogEntry::Vote(vote))),
+            Payload::Vote(vote) => self.feed_core(CoreInput::Entry(LogEntry::Vote(vote))),
             Payload::Proposal { proposal, block } => self.on_proposal(proposal, block),
-            Payload::Polka(polka) => self.feed(CoreInput::Entry(LogEntry::Polka(polka))),
-            Payload::Round(certificate) => self.feed(CoreInput::RoundCertificate(certificate)),
+            Payload::Polka(polka) => self.feed_core(CoreInput::Entry(LogEntry::Polka(polka))),
+            Payload::Round(certificate) => self.feed_core(CoreInput::RoundCertificate(certificate)),
             Payload::Decided(_) => Ok(()),
         }
     }
 
     /// Handles a verified commit certificate above the head, which raises the frontier.
-    pub(super) fn certified(&mut self, certificate: &CommitCertificate) -> Result<(), FatalError> {
+    pub(super) fn on_commit_certificate(
+        &mut self,
+        certificate: &CommitCertificate,
+    ) -> Result<(), FatalError> {
         self.raise_frontier(certificate.into());
 
-        if self.height() != Some(certificate.height) || self.awaits_answers() {
+        if self.height() != Some(certificate.height) || self.awaits_amnesia_check() {
             return Ok(());
         }
 
         // The certificate is for the current height. Pass its precommits to the core as ordinary
         // votes, because they may complete the quorum here.
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         let precommits_of_others = certificate
             .precommits()
             .filter(|signed| signed.vote.validator != me);
         for signed in precommits_of_others {
-            self.receive_current(Message {
+            self.on_current_height_message(Message {
                 copy: 0,
                 payload: Payload::Vote(signed),
             })?;
@@ -140,13 +148,13 @@ impl Driver {
         };
 
         // Record the block's hash. A second hash in one round is an equivocation.
-        let proposed_hashes = current.signed.entry(proposal.round).or_default();
+        let proposed_hashes = current.proposed_hashes.entry(proposal.round).or_default();
         if !proposed_hashes.contains(&proposal.block) {
-            if proposed_hashes.len() < MAX_SIGNED_PER_ROUND {
+            if proposed_hashes.len() < MAX_BLOCKS_PER_ROUND {
                 proposed_hashes.push(proposal.block);
             }
             if proposed_hashes.len() > 1 {
-                current.banned.insert(proposal.proposer);
+                current.equivocating_proposers.insert(proposal.proposer);
             }
         }
 
@@ -154,9 +162,9 @@ impl Driver {
         self.latencies
             .note_proposal(self.now, height_and_round, proposal.proposer);
 
-        let is_new_proposal = current.fed.insert(ProposalKey::of(&proposal));
+        let is_new_proposal = current.proposals_in_core.insert(ProposalKey::of(&proposal));
         if is_new_proposal {
-            self.feed(CoreInput::Entry(LogEntry::Proposal(signed)))?;
+            self.feed_core(CoreInput::Entry(LogEntry::Proposal(signed)))?;
         }
 
         // Store the block even for a known proposal, because it may have been evicted since.
@@ -165,31 +173,35 @@ impl Driver {
         };
         let known_state = current.bodies.get(&proposal.block).map(|body| body.state);
         if known_state.is_none() {
-            let must_keep = current.core.held_blocks();
+            let must_keep = current.core.locked_and_valid_blocks();
             current
                 .bodies
                 .insert(proposal.block, bytes, BodyState::Unchecked, &must_keep);
         }
         if let Some(body) = current.bodies.get_mut(&proposal.block) {
-            body.propose(ProposedIn {
+            body.add_proposal(BodyProposal {
                 round: proposal.round,
                 valid_round: proposal.valid_round,
                 proposer: proposal.proposer,
-                delivered: false,
+                is_verdict_delivered: false,
             });
         }
 
         // A block that has been executed is not executed again, but the core needs its verdict for
         // each round in which the block is proposed.
         match known_state {
-            Some(BodyState::Valid) => self.tell_verdicts(proposal.block, true),
-            Some(BodyState::Invalid) => self.tell_verdicts(proposal.block, false),
+            Some(BodyState::Valid) => self.deliver_verdicts(proposal.block, true),
+            Some(BodyState::Invalid) => self.deliver_verdicts(proposal.block, false),
             None | Some(BodyState::Unchecked | BodyState::Checking) => Ok(()),
         }
     }
 
     /// Passes the verdict on a block to the core, once for each proposal that still lacks it.
-    pub(super) fn tell_verdicts(&mut self, block: Hash, is_valid: bool) -> Result<(), FatalError> {
+    pub(super) fn deliver_verdicts(
+        &mut self,
+        block: Hash,
+        is_valid: bool,
+    ) -> Result<(), FatalError> {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
@@ -197,9 +209,9 @@ impl Driver {
             return Ok(());
         };
 
-        let verdicts = body.verdicts(block, is_valid);
+        let verdicts = body.take_undelivered_verdicts(block, is_valid);
         for verdict in verdicts {
-            self.feed(CoreInput::Entry(LogEntry::Verdict(verdict)))?;
+            self.feed_core(CoreInput::Entry(LogEntry::Verdict(verdict)))?;
         }
         Ok(())
     }
@@ -211,9 +223,9 @@ impl Driver {
             return;
         };
 
-        let highest_round = current.heard.entry(*author).or_default();
+        let highest_round = current.highest_round_seen.entry(*author).or_default();
         *highest_round = (*highest_round).max(message.round());
-        self.suspects.remove(author);
+        self.suspected_validators.remove(author);
     }
 
     /// Records that a peer has reached a later height, which triggers a sync now or after a delay.
@@ -223,8 +235,10 @@ impl Driver {
         };
 
         let retry_after = self.rebroadcast_interval();
-        let action = self.ahead.note(peer_height, own_height, retry_after);
-        self.act_ahead(action);
+        let action = self
+            .peers_ahead
+            .note_peer_height(peer_height, own_height, retry_after);
+        self.react_to_peers_ahead(action);
     }
 
     /// Requests a sync because of a message of an unknown epoch. Such a message cannot be
@@ -232,12 +246,12 @@ impl Driver {
     fn request_sync_for_newer_epoch(&mut self, now: Now, height_seen: Height) {
         let min_interval = self.rebroadcast_interval();
         let is_rate_limited = self
-            .last_epoch_sync
+            .epoch_sync_requested_at
             .is_some_and(|requested_at| now.saturating_sub(requested_at) < min_interval);
 
         if !is_rate_limited {
-            self.last_epoch_sync = Some(now);
-            self.out.push(Effect::Behind { height_seen });
+            self.epoch_sync_requested_at = Some(now);
+            self.effects.push(Effect::StartSync { height_seen });
         }
     }
 
@@ -247,7 +261,7 @@ impl Driver {
         let window = self.rebroadcast_interval() / 2;
         self.current
             .as_ref()
-            .is_some_and(|current| now.saturating_sub(current.entered) < window)
+            .is_some_and(|current| now.saturating_sub(current.entered_at) < window)
     }
 
     /// Broadcasts the head's commit certificate, at a limited rate, for a node that still votes at
@@ -255,7 +269,7 @@ impl Driver {
     fn send_head_certificate(&mut self, now: Now) {
         let min_interval = self.rebroadcast_interval() / 2;
         let is_rate_limited = self
-            .last_answer
+            .head_certificate_sent_at
             .is_some_and(|sent_at| now.saturating_sub(sent_at) < min_interval);
         if is_rate_limited {
             return;
@@ -266,54 +280,59 @@ impl Driver {
             .as_ref()
             .and_then(|current| current.start.last_certificate.clone());
         if let Some(certificate) = head_certificate {
-            self.last_answer = Some(now);
+            self.head_certificate_sent_at = Some(now);
             self.broadcast(Payload::Decided(certificate));
         }
     }
 
     /// Checks a received message that has a valid signature of this node's own key. A vote unknown
     /// to this node shows that its log was rolled back, or that another process uses the key.
-    fn check_own_message(&mut self, position: Standing, message: &Message) {
+    fn check_own_message(&mut self, position: RelativePosition, message: &Message) {
         let Payload::Vote(signed) = &message.payload else {
             return;
         };
 
-        let is_missing_from_log = || self.amnesia.is_above_log(self.last_vote, signed);
-        let is_unknown_to_signer = || !self.signer.signed_vote(&signed.vote);
+        let is_missing_from_log = || {
+            self.amnesia_check
+                .is_missing_from_log(self.last_own_vote, signed)
+        };
+        let is_unknown_to_signer = || !self.signer.has_signed_vote(&signed.vote);
         let is_unknown_vote = match position {
             // This node has not reached that height, so its log cannot have the vote.
-            Standing::Future | Standing::FarFuture => true,
+            RelativePosition::Future | RelativePosition::FarFuture => true,
             // The log has not been replayed yet, so the signer knows no vote of this height.
-            Standing::Current if self.awaits_answers() => is_missing_from_log(),
+            RelativePosition::Current if self.awaits_amnesia_check() => is_missing_from_log(),
             // A sealed height is not replayed after a restart. The signer knows what this process
             // has signed at the height, and the log knows the rest.
-            Standing::Current if self.is_sealed() => {
+            RelativePosition::Current if self.is_sealed() => {
                 is_missing_from_log() && is_unknown_to_signer()
             }
-            Standing::Current => is_unknown_to_signer(),
-            Standing::Past | Standing::LowerEpoch | Standing::NewerEpoch => false,
+            RelativePosition::Current => is_unknown_to_signer(),
+            RelativePosition::Past
+            | RelativePosition::OlderEpoch
+            | RelativePosition::NewerEpoch => false,
         };
 
         if is_unknown_vote {
-            self.found_unfit(*signed);
+            self.mark_unfit(*signed);
         }
     }
 
     /// Stops signing, because `vote` proves that the log was rolled back or that another process
     /// uses this node's key. The node continues to follow the chain.
-    pub(super) fn found_unfit(&mut self, vote: SignedVote) {
+    pub(super) fn mark_unfit(&mut self, vote: SignedVote) {
         let is_already_reported = self
-            .amnesia
-            .lost()
-            .is_some_and(|lost| lost.sign == LossSign::Vote);
+            .amnesia_check
+            .lost_votes()
+            .is_some_and(|lost| lost.sign == LossEvidence::Vote);
         if !is_already_reported {
-            self.out.push(Effect::Unfit { vote });
+            self.effects.push(Effect::Unfit { vote });
         }
-        self.amnesia.note_lost(&vote);
+        self.amnesia_check.note_lost_vote(&vote);
 
         if let Some(current) = &mut self.current {
-            current.core.silence();
-            current.building = None;
+            current.core.stop_signing();
+            current.awaits_block_for = None;
         }
     }
 }

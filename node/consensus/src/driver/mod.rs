@@ -20,7 +20,7 @@
 //! | [`heights`] | entering a height, replaying its log, and starting its first round |
 //! | [`admission`] | whether a message is authentic and worth forwarding |
 //! | [`messages`] | what an admitted message does |
-//! | [`building`] | building and proposing this node's blocks |
+//! | [`awaits_block_for`] | building and proposing this node's blocks |
 //! | [`checks`] | executing the blocks that others propose |
 //! | [`distances`] | timeouts and the choice of the next leader, from network latencies |
 //! | [`suspicion`] | the shorter timeout for a leader whose connection has closed |
@@ -49,36 +49,36 @@ use std::{
 };
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Frontier, Gap, Hash, Height, PublicKey, Round, ValidatorSet,
+    CommitCertificate, Epoch, Frontier, FrontierGap, Hash, Height, PublicKey, Round, ValidatorSet,
     VolumeId, sim_assert,
 };
 use bytes::Bytes;
 
-use self::checks::Check;
+use self::checks::RunningBlockCheck;
 pub use self::{
     admission::Admission,
     sealing::{LostLock, StatedHead},
 };
 use crate::{
     amnesia::{Amnesia, AmnesiaCheck, HighestVotes},
-    attendance::{Attendance, LastSigned, LastVote},
+    attendance::{Attendance, LastSignedVote, LastVote},
     bodies::{Bodies, BodyState},
     budget::BuildBudget,
+    committee::Committee,
     context::core::{Core, CoreEvent, CoreInput},
     credit::BlockCredit,
-    effect::{Effect, FatalError, in_one_turn},
+    effect::{Effect, FatalError, order_as_one_turn},
     future::FutureMessages,
     heavy::{HEAVY_TIMEOUT, HeavyRounds},
-    input::{Config, HeightStart, Input, Now, TimerId, TimerKind},
-    latencies::Latencies,
-    liveness::{Ahead, AheadAction, timeout},
+    input::{ConsensusConfig, HeightStart, Input, Now, TimerId, TimerKind},
+    latencies::ValidatorLatencies,
+    liveness::{SyncTrigger, SyncTriggerAction, timeout},
     log_record::{LogEntry, LogRecord},
     message::{Message, Payload, PolkaCertificate, Proposal, SignedProposal, SignedVote},
     mutant,
-    pace::Pace,
-    signatures::Signer,
-    summaries::Summaries,
-    validators::Committee,
+    pace::BlockPacer,
+    signatures::ConsensusSigner,
+    summaries::SummaryCache,
 };
 
 /// The block on which this node is locked at the current height.
@@ -100,10 +100,10 @@ pub struct Lock {
 
 /// How far the current height has progressed.
 #[derive(Debug)]
-enum Phase {
+enum HeightPhase {
     /// The amnesia check has not ended, or the registry has found this site to be an old copy. The
     /// core gets no input, and the log records of the height wait here for their replay.
-    Held(Vec<LogRecord>),
+    AwaitingAmnesiaCheck(Vec<LogRecord>),
     /// The first round has not started, because there is no reason yet to propose a block.
     Idle,
     /// Rounds are under way.
@@ -116,7 +116,7 @@ enum Phase {
 }
 
 /// Marks a height at which this node does not sign, because the chain has provably passed it.
-struct Outrun {
+struct BehindFrontier {
     /// The lock at the time when this node stopped signing, which a recovery must learn. The core
     /// still follows the rounds, and may later lock a block that this node never precommitted.
     lock: Option<Lock>,
@@ -141,192 +141,192 @@ impl ProposalKey {
 }
 
 /// The state of the height being decided. It is replaced when another height or epoch starts.
-struct Current {
+struct CurrentHeight {
     start: HeightStart,
     /// When this node entered the height.
-    entered: Now,
+    entered_at: Now,
     committee: Committee,
     core: Core,
-    phase: Phase,
+    phase: HeightPhase,
 
     /// Whether this node has been allowed to sign at this height. A lost vote that is discovered
     /// afterwards stops the core from signing, but does not reset this flag.
-    votes: bool,
+    may_sign: bool,
     /// Set if nothing but the frontier keeps this node from signing at this height.
-    outrun: Option<Outrun>,
+    behind_frontier: Option<BehindFrontier>,
 
     /// The proposed blocks, with the results of their execution.
     bodies: Bodies,
     /// For each round, the hashes of the blocks that its proposer signed, in order of arrival.
-    signed: BTreeMap<Round, Vec<Hash>>,
+    proposed_hashes: BTreeMap<Round, Vec<Hash>>,
     /// Rounds for which a signed proposal arrived with bytes that are not the proposed block.
-    unmatched: BTreeSet<Round>,
+    rounds_with_wrong_body: BTreeSet<Round>,
     /// For each proposer, how many bytes were hashed for its proposals of other rounds and heights,
     /// and during which round. The count starts at zero in each round.
-    hashed: BTreeMap<PublicKey, (Round, usize)>,
+    hashed_bytes_by_proposer: BTreeMap<PublicKey, (Round, usize)>,
     /// Proposers that signed two blocks for one round. Their blocks are executed only once a quorum
     /// has voted for them.
-    banned: BTreeSet<PublicKey>,
+    equivocating_proposers: BTreeSet<PublicKey>,
 
     /// The execution of a proposed block that is under way.
-    check: Option<Check>,
+    running_check: Option<RunningBlockCheck>,
     /// The core's round when [`Driver::review_checks`] last ran.
-    round: Option<Round>,
+    last_reviewed_round: Option<Round>,
     /// Duration of the longest execution that ended in the current round.
-    slowest: Duration,
+    longest_execution: Duration,
     /// Whether a block was still being built or executed at the propose timeout of round 0.
-    overran: bool,
+    was_executing_at_first_timeout: bool,
     /// Lower bound of the propose, prevote and precommit timeouts. Slow executions raise it: see
     /// [`checks`].
-    stretch: Duration,
+    min_timeout: Duration,
     /// For each validator, the highest round of this height in which it sent a message.
-    heard: BTreeMap<PublicKey, Round>,
+    highest_round_seen: BTreeMap<PublicKey, Round>,
     /// Proposals that the core has received. Further copies are not passed to the core.
-    fed: BTreeSet<ProposalKey>,
+    proposals_in_core: BTreeSet<ProposalKey>,
 
     /// The round in which the core waits for this node to propose a block.
-    building: Option<Round>,
+    awaits_block_for: Option<Round>,
     /// The round for which a block is being built.
-    build: Option<Round>,
+    build_in_progress: Option<Round>,
     /// A block that has been built but not proposed. If it was too late for its own round, it waits
     /// for the next round in which this node proposes.
-    built: Option<(Hash, Bytes)>,
+    unproposed_block: Option<(Hash, Bytes)>,
 }
 
 /// The state machine that decides blocks. The [crate's documentation](crate) has its invariants.
 pub struct Driver {
-    config: Config,
-    signer: Signer,
+    config: ConsensusConfig,
+    signer: ConsensusSigner,
     /// Reads the headers of encoded blocks.
-    summaries: Summaries,
+    block_summaries: SummaryCache,
     /// The height being decided; `None` until the first height is entered.
-    current: Option<Current>,
+    current: Option<CurrentHeight>,
     /// Authenticated messages for heights that the core cannot take yet.
-    future: FutureMessages,
+    future_messages: FutureMessages,
 
-    amnesia: AmnesiaCheck,
+    amnesia_check: AmnesiaCheck,
     /// What the disk says that the log has lost. A turn that changes this also stores it.
-    remembered: Amnesia,
+    persisted_amnesia: Amnesia,
     /// The highest vote received from each validator, to answer that validator's amnesia check.
-    highest: HighestVotes,
+    highest_votes: HighestVotes,
     /// When votes last arrived from each validator.
     attendance: Attendance,
     /// Network latencies between the validators.
-    latencies: Latencies,
+    latencies: ValidatorLatencies,
     /// Validators whose connection has closed, and from which no vote or proposal for the current
     /// height has arrived since.
-    suspects: BTreeSet<PublicKey>,
+    suspected_validators: BTreeSet<PublicKey>,
 
     /// The last vote that this node signed, as far back as its log goes.
-    last_vote: Option<SignedVote>,
+    last_own_vote: Option<SignedVote>,
     /// The highest epoch that this node has sealed. The seal covers all earlier epochs too.
-    sealed: Option<Epoch>,
+    sealed_epoch: Option<Epoch>,
     /// The highest epoch that this node has provably sealed although its log lacks the seal.
-    lost_seal: Option<Epoch>,
+    lost_seal_epoch: Option<Epoch>,
     /// The highest position that a verified certificate or epoch record proves.
     frontier: Option<Frontier>,
     /// Whether the registry has found this site to be an old copy of a chain that has continued
-    /// elsewhere. See [`Input::Hold`].
+    /// elsewhere. See [`Input::HeldAsOldCopy`].
     is_old_copy: bool,
 
     /// Decides when messages of later heights trigger a sync.
-    ahead: Ahead,
+    peers_ahead: SyncTrigger,
     /// Timers that are set, and have neither fired nor been cancelled.
-    timers: BTreeSet<TimerId>,
+    active_timers: BTreeSet<TimerId>,
 
     /// Whether anything waits for a block, such as a transaction or an epoch record.
-    work: bool,
+    has_work: bool,
     /// Whether everything that waits for a block is a heavy transaction.
-    only_heavy: bool,
-    heavy: HeavyRounds,
+    has_only_heavy_work: bool,
+    heavy_rounds: HeavyRounds,
     /// Number of executable transactions that the last block left in the txpool.
-    backlog: usize,
+    backlog_transactions: usize,
     /// Time since a transaction last became executable, as reported at the end of a pause.
-    quiet: Duration,
+    time_since_last_transaction: Duration,
     /// Whether this node is about to stop.
-    leaves: bool,
+    is_shutting_down: bool,
     /// Limits the execution time of the blocks that this node builds.
-    budget: BuildBudget,
+    build_budget: BuildBudget,
     /// Decides how long this node lets transactions gather for its next block.
-    pace: Pace,
+    pace: BlockPacer,
     /// Limits how often the leader skips the pause between heights.
-    credit: BlockCredit,
-    /// The highest [`Config::max_block_bytes`] of any height so far.
-    highest_block_limit: usize,
+    block_credit: BlockCredit,
+    /// The highest [`ConsensusConfig::max_block_bytes`] of any height so far.
+    highest_max_block_bytes: usize,
 
     /// Time of the input that is being processed.
     now: Now,
     /// Number of messages broadcast since the process started.
-    copies: u32,
+    broadcast_count: u32,
     /// When the head's certificate was last sent for a node that is behind.
-    last_answer: Option<Now>,
+    head_certificate_sent_at: Option<Now>,
     /// When a message of an unknown epoch last triggered a sync.
-    last_epoch_sync: Option<Now>,
+    epoch_sync_requested_at: Option<Now>,
     /// Set only during a replay: the encoded records being replayed, which are not logged again.
-    logged: Option<BTreeSet<Vec<u8>>>,
+    records_in_replay: Option<BTreeSet<Vec<u8>>>,
     /// Whether a fatal error has occurred. All further input is ignored.
-    dead: bool,
+    has_failed: bool,
     /// The effects of the current turn so far.
-    out: Vec<Effect>,
+    effects: Vec<Effect>,
 }
 
 impl Driver {
     /// Creates a driver that waits for its first height; see [`Self::replay`].
-    pub fn new(config: Config) -> Self {
-        let signer = Signer::new(config.chain, config.key.clone());
+    pub fn new(config: ConsensusConfig) -> Self {
+        let signer = ConsensusSigner::new(config.chain, config.key.clone());
         let batch_timeout = Duration::from_millis(config.timing.batch_timeout_ms.unwrap_or(0));
 
         Self {
             signer,
-            summaries: Summaries::new(config.summary),
+            block_summaries: SummaryCache::new(config.read_summary),
             current: None,
-            future: FutureMessages::default(),
-            amnesia: AmnesiaCheck::default(),
-            remembered: Amnesia::default(),
-            highest: HighestVotes::default(),
+            future_messages: FutureMessages::default(),
+            amnesia_check: AmnesiaCheck::default(),
+            persisted_amnesia: Amnesia::default(),
+            highest_votes: HighestVotes::default(),
             attendance: Attendance::new(config.key.public()),
-            latencies: Latencies::new(config.key.public()),
-            suspects: BTreeSet::new(),
-            last_vote: None,
-            sealed: None,
-            lost_seal: None,
+            latencies: ValidatorLatencies::new(config.key.public()),
+            suspected_validators: BTreeSet::new(),
+            last_own_vote: None,
+            sealed_epoch: None,
+            lost_seal_epoch: None,
             frontier: None,
             is_old_copy: false,
-            ahead: Ahead::default(),
-            timers: BTreeSet::new(),
-            work: false,
-            only_heavy: false,
-            heavy: HeavyRounds::default(),
-            backlog: 0,
-            quiet: Duration::ZERO,
-            leaves: false,
-            budget: BuildBudget::new(&config.timing),
-            pace: Pace::new(&config.timing),
-            credit: BlockCredit::new(batch_timeout),
-            highest_block_limit: config.max_block_bytes,
+            peers_ahead: SyncTrigger::default(),
+            active_timers: BTreeSet::new(),
+            has_work: false,
+            has_only_heavy_work: false,
+            heavy_rounds: HeavyRounds::default(),
+            backlog_transactions: 0,
+            time_since_last_transaction: Duration::ZERO,
+            is_shutting_down: false,
+            build_budget: BuildBudget::new(&config.timing),
+            pace: BlockPacer::new(&config.timing),
+            block_credit: BlockCredit::new(batch_timeout),
+            highest_max_block_bytes: config.max_block_bytes,
             now: Now::ZERO,
-            copies: 0,
-            last_answer: None,
-            last_epoch_sync: None,
-            logged: None,
-            dead: false,
-            out: Vec::new(),
+            broadcast_count: 0,
+            head_certificate_sent_at: None,
+            epoch_sync_requested_at: None,
+            records_in_replay: None,
+            has_failed: false,
+            effects: Vec::new(),
             config,
         }
     }
 
     /// Restores what the log is known to have lost, as [`Startup`](crate::Startup) determined it.
     /// Must be called before [`Self::replay`].
-    pub fn recall(&mut self, amnesia: Amnesia) {
-        self.remembered = amnesia;
-        self.lost_seal = amnesia.seal;
+    pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
+        self.persisted_amnesia = amnesia;
+        self.lost_seal_epoch = amnesia.seal;
     }
 
     /// Returns what the log is known to have lost.
     pub fn amnesia(&self) -> Amnesia {
         Amnesia {
-            votes: self.amnesia.lost(),
-            seal: self.lost_seal,
+            votes: self.amnesia_check.lost_votes(),
+            seal: self.lost_seal_epoch,
         }
     }
 
@@ -337,14 +337,15 @@ impl Driver {
     /// this node has signed and sealed, and supply the answers to other nodes' amnesia checks.
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
         self.now = now;
-        let result = self.first_height(now, start, records);
-        self.attendance.note_own(now, self.last_vote.as_ref());
-        self.finish(result)
+        let result = self.enter_first_height(now, start, records);
+        self.attendance
+            .note_own_vote(now, self.last_own_vote.as_ref());
+        self.finish_turn(result)
     }
 
     /// Processes one input. After [`Effect::Fatal`] there must be no further input.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
-        if self.dead {
+        if self.has_failed {
             return Vec::new();
         }
 
@@ -354,11 +355,12 @@ impl Driver {
         // Many kinds of input can change the round, complete a quorum or deliver a block. So what
         // to build, propose and execute is reviewed here, after every input.
         self.review_heavy_round();
-        let result = result.and_then(|()| self.propose_built());
+        let result = result.and_then(|()| self.propose_built_block());
         self.review_checks();
 
-        self.attendance.note_own(now, self.last_vote.as_ref());
-        self.finish(result)
+        self.attendance
+            .note_own_vote(now, self.last_own_vote.as_ref());
+        self.finish_turn(result)
     }
 
     /// Returns the height being decided.
@@ -379,21 +381,21 @@ impl Driver {
 
     /// Returns the length to which slow executions or a heavy round have extended the timeouts of
     /// the current height, or zero if they have not been extended.
-    pub fn stretch(&self) -> Duration {
+    pub fn extended_timeout(&self) -> Duration {
         let Some(current) = &self.current else {
             return Duration::ZERO;
         };
 
-        if self.heavy.includes(current.start.height) {
-            current.stretch.max(HEAVY_TIMEOUT)
+        if self.heavy_rounds.started_at_height(current.start.height) {
+            current.min_timeout.max(HEAVY_TIMEOUT)
         } else {
-            current.stretch
+            current.min_timeout
         }
     }
 
     /// Returns whether the current round waits for a heavy block.
     pub fn is_heavy_round(&self) -> bool {
-        self.heavy.is_running()
+        self.heavy_rounds.is_running()
     }
 
     /// Returns the proposer of the current round, or of round 0 if no round has started.
@@ -409,7 +411,7 @@ impl Driver {
 
     /// Returns whether this node is a validator of the current height.
     pub fn is_validator(&self) -> bool {
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         self.current
             .as_ref()
             .is_some_and(|current| current.committee.contains(&me))
@@ -420,19 +422,20 @@ impl Driver {
     ///
     /// A validator that only has to catch up on blocks of its own epoch counts too. So does one
     /// that has become unfit during this height, which [`Self::is_unfit`] reports.
-    pub fn votes(&self) -> bool {
+    pub fn is_voter(&self) -> bool {
         let Some(current) = &self.current else {
             return false;
         };
 
-        let is_only_catching_up = || current.outrun.is_some() && self.gap() == Gap::Blocks;
-        current.votes || is_only_catching_up()
+        let is_only_catching_up =
+            || current.behind_frontier.is_some() && self.gap_to_frontier() == FrontierGap::Blocks;
+        current.may_sign || is_only_catching_up()
     }
 
     /// Returns how far this node's head is behind the frontier.
-    fn gap(&self) -> Gap {
+    fn gap_to_frontier(&self) -> FrontierGap {
         let (Some(current), Some(frontier)) = (&self.current, self.frontier) else {
-            return Gap::None;
+            return FrontierGap::None;
         };
 
         let head_height = Height(current.start.height.0 - 1);
@@ -447,9 +450,9 @@ impl Driver {
 
     /// Returns the volume that the epoch record names for this node, if the node runs on another
     /// one. The node then signs nothing in this epoch: its log lacks what the named volume signed.
-    pub fn other_volume(&self) -> Option<VolumeId> {
+    pub fn mismatched_volume(&self) -> Option<VolumeId> {
         let current = self.current.as_ref()?;
-        let member = current.start.validators.member(&self.signer.me())?;
+        let member = current.start.validators.member(&self.signer.public_key())?;
 
         let is_mismatch = member.volume_id != self.config.volume && !mutant!(VolumeIgnored);
         is_mismatch.then_some(member.volume_id)
@@ -458,15 +461,15 @@ impl Driver {
     /// Returns whether the log lacks something that this node signed: a vote, or the seal of the
     /// current epoch.
     pub fn is_unfit(&self) -> bool {
-        self.amnesia.lost().is_some() || self.lost_this_seal()
+        self.amnesia_check.lost_votes().is_some() || self.has_lost_current_seal()
     }
 
     /// Returns whether the current height waits for answers to [`Effect::AskHighestVotes`], or for
     /// the registry to lift its hold. Until then, the messages of the height are only buffered.
-    pub fn awaits_answers(&self) -> bool {
+    pub fn awaits_amnesia_check(&self) -> bool {
         self.current
             .as_ref()
-            .is_some_and(|current| matches!(current.phase, Phase::Held(_)))
+            .is_some_and(|current| matches!(current.phase, HeightPhase::AwaitingAmnesiaCheck(_)))
     }
 
     /// Returns the lock at the current height. A node that follows the rounds without signing has
@@ -474,10 +477,12 @@ impl Driver {
     pub fn lock(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
         match &current.phase {
-            Phase::Sealed(lock) => return lock.as_deref().cloned(),
+            HeightPhase::Sealed(lock) => return lock.as_deref().cloned(),
             // The log has not been replayed yet, so the core does not know the lock.
-            Phase::Held(records) => return sealing::lock_in(records, &self.signer.me(), current),
-            Phase::Idle | Phase::Running | Phase::Decided => {}
+            HeightPhase::AwaitingAmnesiaCheck(records) => {
+                return sealing::lock_from_log(records, &self.signer.public_key(), current);
+            }
+            HeightPhase::Idle | HeightPhase::Running | HeightPhase::Decided => {}
         }
 
         let mut lock = current.core.lock()?;
@@ -501,7 +506,7 @@ impl Driver {
     /// Returns the highest vote received from a validator, which is the answer to that validator's
     /// amnesia check. It is available even before this node's own check has passed.
     pub fn highest_vote_of(&self, key: &PublicKey) -> Option<&SignedVote> {
-        self.highest.of(key)
+        self.highest_votes.get(key)
     }
 
     /// Returns when each validator of the current epoch last voted, including this node.
@@ -510,12 +515,12 @@ impl Driver {
     }
 
     /// Returns the last vote that this node signed, as far back as its log goes.
-    pub fn last_signed(&self) -> Option<LastSigned> {
+    pub fn last_signed(&self) -> Option<LastSignedVote> {
         self.attendance.last_signed()
     }
 
     /// Returns the configuration, with the limits of the current height.
-    pub(crate) fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &ConsensusConfig {
         &self.config
     }
 
@@ -531,19 +536,19 @@ impl Driver {
     }
 
     /// Returns when this node entered the current height.
-    pub(crate) fn entered(&self) -> Option<Now> {
-        self.current.as_ref().map(|current| current.entered)
+    pub(crate) fn height_entered_at(&self) -> Option<Now> {
+        self.current.as_ref().map(|current| current.entered_at)
     }
 
     /// Returns whether the current height is idle, and waits only for its empty block to be due.
-    pub(crate) fn is_resting(&self) -> bool {
-        !self.dead && self.is_timer_set(TimerKind::EmptyBlock, Round(0))
+    pub(crate) fn awaits_empty_block(&self) -> bool {
+        !self.has_failed && self.is_timer_set(TimerKind::EmptyBlock, Round(0))
     }
 
     /// Starts the first round of an idle height now, as if its empty block were due.
-    pub(crate) fn stop_resting(&mut self, now: Now) -> Vec<Effect> {
+    pub(crate) fn start_empty_block_now(&mut self, now: Now) -> Vec<Effect> {
         let timer = self.timer_id(TimerKind::EmptyBlock, Round(0));
-        self.out.push(Effect::CancelTimer(timer));
+        self.effects.push(Effect::CancelTimer(timer));
         self.step(now, Input::Timer(timer))
     }
 
@@ -566,60 +571,64 @@ impl Driver {
 
     /// Returns whether this node is the proposer of round 0 of the current height.
     fn is_leader(&self) -> bool {
-        self.proposer_of(Round(0)) == Some(self.signer.me())
+        self.proposer_of(Round(0)) == Some(self.signer.public_key())
     }
 
     fn is_decided(&self) -> bool {
         self.current
             .as_ref()
-            .is_some_and(|current| matches!(current.phase, Phase::Decided))
+            .is_some_and(|current| matches!(current.phase, HeightPhase::Decided))
     }
 
     fn is_replaying(&self) -> bool {
-        self.logged.is_some()
+        self.records_in_replay.is_some()
     }
 
     fn handle_input(&mut self, now: Now, input: Input) -> Result<(), FatalError> {
         match input {
-            Input::Begin(start) => self.begin(now, start)?,
-            Input::Message(message) => self.receive(now, message)?,
-            Input::Timer(id) => self.elapsed(now, id)?,
-            Input::Built {
+            Input::BeginHeight(start) => self.advance_to_height(now, start)?,
+            Input::Message(message) => self.on_message(now, message)?,
+            Input::Timer(id) => self.on_timer(now, id)?,
+            Input::BlockBuilt {
                 height,
                 round,
                 block,
-                bytes,
-                transactions,
-                gas,
-            } => self.built(height, round, block, bytes, transactions, gas),
-            Input::Checked {
+                block_bytes: bytes,
+                transaction_count: transactions,
+                gas_used: gas,
+            } => self.on_block_built(height, round, block, bytes, transactions, gas),
+            Input::BlockChecked {
                 height,
                 round,
                 block,
                 verdict,
             } => {
                 if self.height() == Some(height) {
-                    self.checked(round, block, &verdict)?;
+                    self.on_block_checked(round, block, &verdict)?;
                 }
             }
-            Input::Work(has_work) => self.on_work(has_work)?,
-            Input::OnlyHeavy(has_only_heavy_work) => self.note_only_heavy(has_only_heavy_work),
+            Input::HasWork(has_work) => self.on_work(has_work)?,
+            Input::HasOnlyHeavyWork(has_only_heavy_work) => {
+                self.on_only_heavy_work(has_only_heavy_work)
+            }
             Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder)?,
-            Input::Backlog(transactions) => self.backlog = transactions,
-            Input::Quiet(duration) => self.quiet = duration,
-            Input::Leave => self.leave()?,
-            Input::HighestVoteSeen(answer) => self.highest_vote_seen(now, &answer)?,
+            Input::Backlog(transactions) => self.backlog_transactions = transactions,
+            Input::TimeSinceLastTransaction(duration) => {
+                self.time_since_last_transaction = duration
+            }
+            Input::PrepareToStop => self.prepare_shutdown()?,
+            Input::HighestVoteSeen(answer) => self.on_amnesia_answer(now, &answer)?,
             Input::OwnVoteSeen(vote) => {
-                self.own_vote_seen(vote);
-                self.release(now)?;
+                self.check_own_vote(vote);
+                self.try_open_height(now)?;
             }
-            Input::Certified(certificate) => self.certified(&certificate)?,
+            Input::CertificateVerified(certificate) => self.on_commit_certificate(&certificate)?,
             Input::EpochEnded(frontier) => self.raise_frontier(frontier),
-            Input::Hold(is_old_copy) => {
+            Input::HeldAsOldCopy(is_old_copy) => {
                 self.is_old_copy = is_old_copy && !mutant!(HoldIgnored);
-                self.release(now)?;
+                self.try_open_height(now)?;
             }
-            Input::SealSeen(note) => self.seal_seen(now, &note)?,
+            Input::SealSeen(note) => self.on_own_seal_seen(now, &note)?,
             Input::RoundTrips(round_trips) => self.on_round_trips(&round_trips),
             Input::Disconnected(peer) => self.suspect(peer),
             Input::Agent(_) => {}
@@ -631,34 +640,34 @@ impl Driver {
     ///
     /// After an error the only effect is [`Effect::Fatal`], so that nothing is logged or sent from
     /// a state that may be inconsistent.
-    fn finish(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
-        self.logged = None;
+    fn finish_turn(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
+        self.records_in_replay = None;
 
         // A known loss must survive a restart: the peers that exposed it may be gone by then.
         let amnesia = self.amnesia();
-        if amnesia != self.remembered {
-            self.remembered = amnesia;
-            self.out.push(Effect::Remember(amnesia));
+        if amnesia != self.persisted_amnesia {
+            self.persisted_amnesia = amnesia;
+            self.effects.push(Effect::PersistAmnesia(amnesia));
         }
 
-        let effects = std::mem::take(&mut self.out);
+        let effects = std::mem::take(&mut self.effects);
         for effect in &effects {
             if let Effect::Misbehaviour(evidence) = effect {
-                self.attendance.note_contradiction(*evidence.validator());
+                self.attendance.note_equivocation(*evidence.validator());
             }
         }
 
         match result {
-            Ok(()) => in_one_turn(effects),
+            Ok(()) => order_as_one_turn(effects),
             Err(error) => {
-                self.dead = true;
+                self.has_failed = true;
                 vec![Effect::Fatal(error)]
             }
         }
     }
 
     /// Passes an input to the core, and turns the resulting events into effects.
-    fn feed(&mut self, input: CoreInput) -> Result<(), FatalError> {
+    fn feed_core(&mut self, input: CoreInput) -> Result<(), FatalError> {
         // Every input reaches the core through this function, so this one check enforces the seal.
         if self.is_sealed() {
             return Ok(());
@@ -668,7 +677,7 @@ impl Driver {
             "the core of an unfit node does not sign"
         );
         sim_assert!(
-            !(self.core_is_signing() && self.is_outrun()),
+            !(self.core_is_signing() && self.is_behind_frontier()),
             "the core does not sign behind the frontier"
         );
 
@@ -676,7 +685,7 @@ impl Driver {
             return Ok(());
         };
         sim_assert!(
-            matches!(current.phase, Phase::Running | Phase::Decided),
+            matches!(current.phase, HeightPhase::Running | HeightPhase::Decided),
             "the core gets input only after its height has started"
         );
 
@@ -691,19 +700,21 @@ impl Driver {
     fn core_is_signing(&self) -> bool {
         self.current
             .as_ref()
-            .is_some_and(|current| current.core.votes())
+            .is_some_and(|current| current.core.is_signing())
     }
 
     fn on_core_event(&mut self, event: CoreEvent) {
         match event {
-            CoreEvent::Append(entry) => self.append(entry),
+            CoreEvent::Append(entry) => self.append_to_log(entry),
             CoreEvent::PublishVote(signed) => {
                 self.latencies.note_vote(self.now, &signed.vote);
                 self.broadcast(Payload::Vote(signed));
             }
             CoreEvent::PublishProposal(proposal) => self.publish_proposal(proposal),
             CoreEvent::PublishPolka(certificate) => self.broadcast(Payload::Polka(certificate)),
-            CoreEvent::PublishRound(certificate) => self.broadcast(Payload::Round(certificate)),
+            CoreEvent::PublishRoundCertificate(certificate) => {
+                self.broadcast(Payload::Round(certificate))
+            }
             CoreEvent::SetTimer(kind, round) => {
                 let after = self.step_timeout(kind, round);
                 self.set_timer(kind, round, after);
@@ -715,14 +726,14 @@ impl Driver {
             }
             CoreEvent::CancelTimer(kind, round) => self.cancel_timer(kind, round),
             CoreEvent::CancelTimers => self.cancel_round_timers(),
-            CoreEvent::BuildBlock(round) => self.build(round),
+            CoreEvent::BuildBlock(round) => self.schedule_build(round),
             CoreEvent::Decided(certificate) => self.on_decided(certificate),
-            CoreEvent::Misbehaviour(evidence) => self.out.push(Effect::Misbehaviour(evidence)),
+            CoreEvent::Misbehaviour(evidence) => self.effects.push(Effect::Misbehaviour(evidence)),
         }
     }
 
     /// Appends an entry to the consensus log, unless it is being replayed from there.
-    fn append(&mut self, entry: LogEntry) {
+    fn append_to_log(&mut self, entry: LogEntry) {
         sim_assert!(!self.is_sealed(), "the current epoch is not sealed");
 
         let Some(current) = &self.current else {
@@ -735,11 +746,11 @@ impl Driver {
             // A peer's round certificate can contain a vote that this node signed and then lost.
             // Register the loss before logging that vote. Otherwise the log would look complete
             // again, although it still lacks the lock that went with the vote.
-            if self.amnesia.lost().is_some() {
-                self.own_vote_seen(*vote);
+            if self.amnesia_check.lost_votes().is_some() {
+                self.check_own_vote(*vote);
             }
-            self.highest.note(vote);
-            self.note_own(vote);
+            self.highest_votes.note(vote);
+            self.note_own_vote(vote);
         }
 
         let record = LogRecord {
@@ -748,21 +759,22 @@ impl Driver {
             entry,
         };
         let is_already_logged = self
-            .logged
+            .records_in_replay
             .as_ref()
             .is_some_and(|replayed| replayed.contains(&record.encode()));
         if !is_already_logged {
-            self.out.push(Effect::Append(record));
+            self.effects.push(Effect::Append(record));
         }
     }
 
     fn broadcast(&mut self, payload: Payload) {
         // Gossip drops a message that it has seen before, so each broadcast gets a unique number.
         // The counter makes it unique within this process, and the incarnation across restarts.
-        self.copies = self.copies.wrapping_add(1);
-        let copy = (self.config.incarnation << 32) | u64::from(self.copies);
+        self.broadcast_count = self.broadcast_count.wrapping_add(1);
+        let copy = (self.config.incarnation << 32) | u64::from(self.broadcast_count);
 
-        self.out.push(Effect::Broadcast(Message { copy, payload }));
+        self.effects
+            .push(Effect::Broadcast(Message { copy, payload }));
     }
 
     /// Broadcasts a proposal together with its block, of which the core knows only the hash.
@@ -794,11 +806,11 @@ impl Driver {
         let Some(current) = &mut self.current else {
             return;
         };
-        current.phase = Phase::Decided;
-        current.building = None;
+        current.phase = HeightPhase::Decided;
+        current.awaits_block_for = None;
 
         // Cancel any build or execution first, so that storing the block does not wait for it.
-        self.abandon();
+        self.cancel_build_and_check();
 
         let Some(current) = &self.current else {
             return;
@@ -807,10 +819,13 @@ impl Driver {
             Some(body) if body.state == BodyState::Valid => {
                 let bytes = body.bytes.clone();
                 self.vote_late(&certificate);
-                self.out.push(Effect::Commit { certificate, bytes });
+                self.effects.push(Effect::Commit {
+                    certificate,
+                    block_bytes: bytes,
+                });
             }
             // The block was evicted to make room for other blocks. Fetch it from a peer by sync.
-            _ => self.out.push(Effect::Behind {
+            _ => self.effects.push(Effect::StartSync {
                 height_seen: certificate.height.next(),
             }),
         }
@@ -828,19 +843,19 @@ impl Driver {
     }
 
     fn is_timer_set(&self, kind: TimerKind, round: Round) -> bool {
-        self.timers.contains(&self.timer_id(kind, round))
+        self.active_timers.contains(&self.timer_id(kind, round))
     }
 
     fn set_timer(&mut self, kind: TimerKind, round: Round, after: Duration) {
         let id = self.timer_id(kind, round);
-        self.timers.insert(id);
-        self.out.push(Effect::SetTimer { id, after });
+        self.active_timers.insert(id);
+        self.effects.push(Effect::SetTimer { id, after });
     }
 
     fn cancel_timer(&mut self, kind: TimerKind, round: Round) {
         let id = self.timer_id(kind, round);
-        if self.timers.remove(&id) {
-            self.out.push(Effect::CancelTimer(id));
+        if self.active_timers.remove(&id) {
+            self.effects.push(Effect::CancelTimer(id));
         }
     }
 
@@ -849,26 +864,26 @@ impl Driver {
         self.cancel_timers(|kind| {
             !matches!(
                 kind,
-                TimerKind::Behind
-                    | TimerKind::Amnesia
+                TimerKind::SyncDelay
+                    | TimerKind::AmnesiaRetry
                     | TimerKind::NextBlock
                     | TimerKind::EmptyBlock
-                    | TimerKind::Gather
+                    | TimerKind::GatherTransactions
             )
         });
     }
 
     fn cancel_timers(&mut self, should_cancel: impl Fn(TimerKind) -> bool) {
         let cancelled: Vec<_> = self
-            .timers
+            .active_timers
             .iter()
             .copied()
             .filter(|id| should_cancel(id.kind))
             .collect();
 
         for id in cancelled {
-            self.timers.remove(&id);
-            self.out.push(Effect::CancelTimer(id));
+            self.active_timers.remove(&id);
+            self.effects.push(Effect::CancelTimer(id));
         }
     }
 
@@ -879,13 +894,15 @@ impl Driver {
     }
 
     /// Reacts to peers that are at a later height, by waiting or by requesting a sync.
-    fn act_ahead(&mut self, action: AheadAction) {
+    fn react_to_peers_ahead(&mut self, action: SyncTriggerAction) {
         match action {
-            AheadAction::Wait => {}
-            AheadAction::Grace(after) => self.set_timer(TimerKind::Behind, Round(0), after),
-            AheadAction::Sync(height_seen, retry_after) => {
-                self.out.push(Effect::Behind { height_seen });
-                self.set_timer(TimerKind::Behind, Round(0), retry_after);
+            SyncTriggerAction::Wait => {}
+            SyncTriggerAction::StartGracePeriod(after) => {
+                self.set_timer(TimerKind::SyncDelay, Round(0), after)
+            }
+            SyncTriggerAction::RequestSync(height_seen, retry_after) => {
+                self.effects.push(Effect::StartSync { height_seen });
+                self.set_timer(TimerKind::SyncDelay, Round(0), retry_after);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axolotl_common::{
     CommitCertificate, VoteKind,
-    recovery::{SealNote, Sets},
+    recovery::{SealNote, ValidatorSets},
 };
 
 use self::bench::{
@@ -24,7 +24,7 @@ fn after_a_seal_no_input_causes_a_signature_or_changes_the_lock() {
         Bench::locked,
         || {
             let mut running = Bench::new(1).answered();
-            running.step(Input::Work(true));
+            running.step(Input::HasWork(true));
             running
         },
     ];
@@ -43,7 +43,7 @@ fn after_a_seal_no_input_causes_a_signature_or_changes_the_lock() {
             sealed.driver.round(),
             sealed.log.len(),
         );
-        assert!(!sealed.driver.votes());
+        assert!(!sealed.driver.is_voter());
         for input in all_inputs() {
             let effects = sealed.step(input.clone());
             assert!(!signs(&effects), "bench {number}: {input:?}: {effects:?}");
@@ -82,11 +82,11 @@ fn the_seal_is_durable_before_it_is_reported() {
     // A repeated seal, and one for an earlier epoch: both are in the log already.
     assert_eq!(bench.seal(EPOCH.0), std::slice::from_ref(&sealed));
     assert_eq!(bench.seal(1), [sealed]);
-    assert_eq!(bench.driver.sealed(), Some(EPOCH));
+    assert_eq!(bench.driver.sealed_epoch(), Some(EPOCH));
     // A seal of a later epoch is new.
     assert!(bench.seal(9).contains(&Effect::Sealed { epoch: Epoch(9) }));
     assert_eq!(
-        bench.restarted(1, 5, &bench.set).driver.sealed(),
+        bench.restarted(1, 5, &bench.set).driver.sealed_epoch(),
         Some(Epoch(9))
     );
 }
@@ -104,28 +104,28 @@ fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
     };
     // A message claims that others are ahead: a reason to sync.
     let effects = bench.step(message(Payload::Decided(certificate)));
-    let is_behind = |effect: &Effect| matches!(effect, Effect::SetTimer { id, .. } if id.kind == TimerKind::Behind);
+    let is_behind = |effect: &Effect| matches!(effect, Effect::SetTimer { id, .. } if id.kind == TimerKind::SyncDelay);
     assert!(effects.iter().any(is_behind), "{effects:?}");
     let behind = Input::Timer(TimerId {
         height: HEIGHT,
         round: Round(0),
-        kind: TimerKind::Behind,
+        kind: TimerKind::SyncDelay,
     });
     let effects = bench.step(behind);
     assert!(
-        effects.contains(&Effect::Behind {
+        effects.contains(&Effect::StartSync {
             height_seen: Height(6)
         }),
         "{effects:?}"
     );
     // The block came by sync. The next height is as sealed as the last.
     let set = Arc::clone(&bench.set);
-    let effects = bench.step(Input::Begin(start(6, &set)));
+    let effects = bench.step(Input::BeginHeight(start(6, &set)));
     assert_eq!(bench.driver.height(), Some(Height(6)));
     assert_eq!(bench.driver.lock(), None);
-    assert!(!signs(&effects) && !bench.driver.votes(), "{effects:?}");
+    assert!(!signs(&effects) && !bench.driver.is_voter(), "{effects:?}");
     for input in [
-        Input::Work(true),
+        Input::HasWork(true),
         message(Payload::Vote(vote_of(
             2,
             Height(6),
@@ -145,9 +145,9 @@ fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
     assert_eq!(bench.driver.round(), None);
     // And after a restart, though the seal was written at another height.
     let mut again = bench.restarted(1, 9, &set);
-    assert_eq!(again.driver.sealed(), Some(EPOCH));
-    let effects = again.step(Input::Work(true));
-    assert!(!signs(&effects) && !again.driver.votes(), "{effects:?}");
+    assert_eq!(again.driver.sealed_epoch(), Some(EPOCH));
+    let effects = again.step(Input::HasWork(true));
+    assert!(!signs(&effects) && !again.driver.is_voter(), "{effects:?}");
 }
 
 #[test]
@@ -158,21 +158,21 @@ fn a_sealed_validator_votes_again_in_a_later_epoch() {
         let new = Arc::new(set(4, &[1, 2, 5, 6]));
         if restart {
             bench = bench.restarted(1, 6, &new);
-            assert!(bench.driver.awaits_answers());
+            assert!(bench.driver.awaits_amnesia_check());
             for from in [2, 5] {
                 let from = key(from).public();
                 bench.step(testimony(from, None));
             }
         } else {
-            bench.step(Input::Begin(start(6, &new)));
+            bench.step(Input::BeginHeight(start(6, &new)));
         }
-        assert!(bench.driver.votes(), "restart {restart}");
+        assert!(bench.driver.is_voter(), "restart {restart}");
         assert!(!bench.driver.is_unfit());
-        bench.step(Input::Work(true));
+        bench.step(Input::HasWork(true));
         assert_eq!(bench.driver.round(), Some(Round(0)), "restart {restart}");
         // Until that epoch is sealed as well.
         bench.seal(4);
-        assert!(!bench.driver.votes(), "restart {restart}");
+        assert!(!bench.driver.is_voter(), "restart {restart}");
     }
 }
 
@@ -202,16 +202,16 @@ fn a_learner_that_becomes_a_validator_does_not_vote_in_an_epoch_it_has_sealed() 
         if restart {
             bench = bench.restarted(9, height, epoch);
         } else {
-            bench.step(Input::Begin(start(height, epoch)));
+            bench.step(Input::BeginHeight(start(height, epoch)));
         }
         for from in [1, 2] {
             let from = key(from).public();
             bench.step(testimony(from, None));
         }
-        bench.step(Input::Work(true));
+        bench.step(Input::HasWork(true));
         assert!(bench.driver.is_validator());
         let above = epoch.epoch() > Epoch(4);
-        assert_eq!(bench.driver.votes(), above, "epoch {}", epoch.epoch());
+        assert_eq!(bench.driver.is_voter(), above, "epoch {}", epoch.epoch());
         assert_eq!(bench.driver.round().is_some(), above);
     }
 }
@@ -221,7 +221,7 @@ fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
     let mut bench = Bench::locked();
     bench.step(vote(4, VoteKind::Precommit, None));
     let statement = bench.statement();
-    let sets: Sets = [(EPOCH, (*bench.set).clone())].into();
+    let sets: ValidatorSets = [(EPOCH, (*bench.set).clone())].into();
     assert_eq!(statement.check(&chain(), &sets), Ok(()));
     assert_eq!(statement.author, key(1).public());
     assert_eq!(statement.volume, VolumeId([1; 16]));
@@ -307,7 +307,7 @@ fn a_node_that_has_not_precommitted_reports_no_lock() {
         height: HEIGHT,
         hash: block(1).0,
         certificate: None,
-        governing: EPOCH,
+        governing_epoch: EPOCH,
     };
     let statement = bench.driver.statement(EPOCH, ballot(), head, |_| None);
     assert_eq!(statement.unwrap().lock, None);
@@ -351,7 +351,7 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
         let mut bench = Bench::new(1);
         if answered {
             bench = bench.answered();
-            bench.step(Input::Work(true));
+            bench.step(Input::HasWork(true));
         }
         // Nobody else can sign this in the member's name.
         for forged in [
@@ -369,8 +369,8 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
             effects.contains(&Effect::SealLost { epoch: EPOCH }),
             "{effects:?}"
         );
-        assert!(bench.driver.is_unfit() && !bench.driver.votes());
-        assert_eq!(bench.driver.sealed(), None);
+        assert!(bench.driver.is_unfit() && !bench.driver.is_voter());
+        assert_eq!(bench.driver.sealed_epoch(), None);
         bench = bench.answered();
         bench.step(proposal(1));
         let mut effects = bench.checked(1);
@@ -385,9 +385,9 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
         );
         // The seal has no effect on a later epoch.
         let later = Arc::new(set(4, &[1, 2, 3, 5]));
-        bench.step(Input::Begin(start(6, &later)));
+        bench.step(Input::BeginHeight(start(6, &later)));
         assert!(!bench.driver.is_unfit());
-        assert!(bench.driver.votes(), "answered {answered}");
+        assert!(bench.driver.is_voter(), "answered {answered}");
     }
 }
 
@@ -416,7 +416,7 @@ fn a_sealed_validator_becomes_unfit_on_an_unknown_vote_signed_with_its_key() {
                 height: Height(4),
                 hash: Hash([4; 32]),
                 certificate: None,
-                governing: EPOCH,
+                governing_epoch: EPOCH,
             },
             |_| None,
         )

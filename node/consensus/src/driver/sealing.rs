@@ -4,7 +4,7 @@
 //! The node's *statement* reports its head, lock and last votes, from which the recovery learns
 //! whether a block above the head may have been decided.
 //!
-//! After the seal, no input reaches the core of a sealed epoch: [`Driver::feed`] is the only
+//! After the seal, no input reaches the core of a sealed epoch: [`Driver::feed_core`] is the only
 //! way into the core, and drops all input. Certified blocks still move the node to later heights,
 //! and an epoch above the sealed one works as usual.
 
@@ -17,7 +17,7 @@ use axolotl_common::{
     sim_assert,
 };
 
-use super::{Current, Driver, Lock, Phase};
+use super::{CurrentHeight, Driver, HeightPhase, Lock};
 use crate::{
     effect::{Effect, FatalError},
     input::{Now, TimerKind},
@@ -37,7 +37,7 @@ pub struct StatedHead {
     /// record has made final.
     pub certificate: Option<CommitCertificate>,
     /// Epoch that governs the next height.
-    pub governing: Epoch,
+    pub governing_epoch: Epoch,
 }
 
 /// The part of a lock that the log has lost. A node with such a log does not count as a survivor.
@@ -58,46 +58,46 @@ impl Driver {
     /// [`Effect::Sealed`]. If the epoch is already sealed, the only effect is the last of these.
     /// After [`Effect::Fatal`] there must be no further input.
     pub fn seal(&mut self, epoch: Epoch) -> Vec<Effect> {
-        if self.dead {
+        if self.has_failed {
             return Vec::new();
         }
         let Some(height) = self.height() else {
             return Vec::new();
         };
 
-        let is_new_seal = self.sealed.is_none_or(|sealed| sealed < epoch);
+        let is_new_seal = self.sealed_epoch.is_none_or(|sealed| sealed < epoch);
         if is_new_seal {
             if !mutant!(SealNotLogged) {
-                self.out.push(Effect::Append(LogRecord {
+                self.effects.push(Effect::Append(LogRecord {
                     epoch,
                     height,
                     entry: LogEntry::Seal,
                 }));
             }
-            self.sealed = Some(epoch);
+            self.sealed_epoch = Some(epoch);
 
             // The seal may be for an epoch below the current one, which then continues.
             if self.is_sealed() {
-                self.close();
+                self.close_sealed_height();
             }
         }
 
         // Report the highest sealed epoch, which may be above the requested one.
-        self.out.push(Effect::Sealed {
-            epoch: self.sealed.unwrap_or(epoch),
+        self.effects.push(Effect::Sealed {
+            epoch: self.sealed_epoch.unwrap_or(epoch),
         });
-        self.finish(Ok(()))
+        self.finish_turn(Ok(()))
     }
 
     /// Returns the highest sealed epoch. All earlier epochs are sealed too.
-    pub fn sealed(&self) -> Option<Epoch> {
-        self.sealed
+    pub fn sealed_epoch(&self) -> Option<Epoch> {
+        self.sealed_epoch
     }
 
     /// Returns the highest epoch whose seal is missing from the log, although other nodes hold this
     /// node's signed statement that it has sealed that epoch.
-    pub fn lost_seal(&self) -> Option<Epoch> {
-        self.lost_seal
+    pub fn lost_seal_epoch(&self) -> Option<Epoch> {
+        self.lost_seal_epoch
     }
 
     /// Returns this node's statement for a seal of `epoch`, or in a dry run the one it would make.
@@ -121,7 +121,7 @@ impl Driver {
         // The chain may already have stored the block of the driver's current height. A lock at
         // that height no longer matters.
         let lock_above_head = self
-            .precommitted()
+            .precommitted_lock()
             .filter(|lock| lock.height == head.height.next())
             .filter(|lock| lock.round == Round(0) || !mutant!(LaterLockHidden));
         let stated_lock = match lock_above_head {
@@ -136,9 +136,9 @@ impl Driver {
             None => None,
         };
 
-        let me = self.signer.me();
+        let me = self.signer.public_key();
         let votes_of_others = self
-            .highest
+            .highest_votes
             .all()
             .filter(|signed| signed.vote.validator != me);
 
@@ -150,26 +150,29 @@ impl Driver {
             head: head.height,
             head_hash: head.hash,
             certificate: head.certificate,
-            governing: head.governing,
+            governing: head.governing_epoch,
             lock: stated_lock,
-            last_vote: self.last_vote,
+            last_vote: self.last_own_vote,
             seen: votes_of_others.take(MAX_MEMBERS).copied().collect(),
         })
     }
 
     /// Returns the lock, but only if this node has signed the precommit for it. A core that follows
     /// the rounds without signing locks blocks too, and a recovery must not count those locks.
-    pub(super) fn precommitted(&self) -> Option<Lock> {
+    pub(super) fn precommitted_lock(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
 
         // In these phases the lock comes from the logged precommit, or was saved when sealing.
-        if matches!(current.phase, Phase::Held(_) | Phase::Sealed(_)) {
+        if matches!(
+            current.phase,
+            HeightPhase::AwaitingAmnesiaCheck(_) | HeightPhase::Sealed(_)
+        ) {
             return self.lock();
         }
 
-        if let Some(behind_frontier) = &current.outrun {
+        if let Some(behind_frontier) = &current.behind_frontier {
             behind_frontier.lock.clone()
-        } else if current.votes {
+        } else if current.may_sign {
             self.lock()
         } else {
             None
@@ -179,57 +182,57 @@ impl Driver {
     /// Returns whether the epoch of the current height is sealed.
     pub(super) fn is_sealed(&self) -> bool {
         self.epoch()
-            .is_some_and(|epoch| self.sealed.is_some_and(|sealed| epoch <= sealed))
+            .is_some_and(|epoch| self.sealed_epoch.is_some_and(|sealed| epoch <= sealed))
     }
 
     /// Stops all activity at the current height of a sealed epoch, and saves the lock.
-    pub(super) fn close(&mut self) {
+    pub(super) fn close_sealed_height(&mut self) {
         sim_assert!(self.is_sealed(), "the current epoch is sealed");
 
-        let lock = self.precommitted();
+        let lock = self.precommitted_lock();
 
         // The timer that triggers a sync keeps running: a sealed node still fetches decided blocks.
-        self.abandon();
-        self.cancel_timers(|kind| kind != TimerKind::Behind);
-        self.future.clear();
+        self.cancel_build_and_check();
+        self.cancel_timers(|kind| kind != TimerKind::SyncDelay);
+        self.future_messages.clear();
 
         if let Some(current) = &mut self.current {
-            current.phase = Phase::Sealed(lock.map(Box::new));
-            current.outrun = None;
-            current.votes = false;
-            current.building = None;
-            current.core.silence();
+            current.phase = HeightPhase::Sealed(lock.map(Box::new));
+            current.behind_frontier = None;
+            current.may_sign = false;
+            current.awaits_block_for = None;
+            current.core.stop_signing();
         }
     }
 
     /// Remembers a logged vote as this node's last, if it is its own and the highest so far.
-    pub(super) fn note_own(&mut self, signed: &SignedVote) {
-        if signed.vote.validator != self.signer.me() {
+    pub(super) fn note_own_vote(&mut self, signed: &SignedVote) {
+        if signed.vote.validator != self.signer.public_key() {
             return;
         }
 
         let is_highest = self
-            .last_vote
+            .last_own_vote
             .is_none_or(|last| last.vote.position() < signed.vote.position());
         if is_highest {
-            self.last_vote = Some(*signed);
+            self.last_own_vote = Some(*signed);
         }
     }
 
     /// Returns whether this node has sealed the current epoch, but its log has lost the seal.
-    pub(super) fn lost_this_seal(&self) -> bool {
+    pub(super) fn has_lost_current_seal(&self) -> bool {
         self.epoch()
-            .is_some_and(|epoch| self.lost_seal.is_some_and(|lost| epoch <= lost))
+            .is_some_and(|epoch| self.lost_seal_epoch.is_some_and(|lost| epoch <= lost))
     }
 
     /// Handles another node's proof that this node has sealed an epoch. If the log lacks that seal,
     /// the log was rolled back, and this node must still keep its promise not to vote in the epoch.
-    pub(super) fn seal_seen(&mut self, now: Now, note: &SealNote) -> Result<(), FatalError> {
-        let highest_known_seal = self.sealed.max(self.lost_seal);
+    pub(super) fn on_own_seal_seen(&mut self, now: Now, note: &SealNote) -> Result<(), FatalError> {
+        let highest_known_seal = self.sealed_epoch.max(self.lost_seal_epoch);
         if highest_known_seal.is_some_and(|known| note.epoch <= known) {
             return Ok(());
         }
-        if !note.verify(&self.config.chain, &self.signer.me()) {
+        if !note.verify(&self.config.chain, &self.signer.public_key()) {
             tracing::warn!(
                 epoch = %note.epoch,
                 "received a seal in this node's name that it did not sign"
@@ -237,21 +240,21 @@ impl Driver {
             return Ok(());
         }
 
-        self.lost_seal = Some(note.epoch);
-        self.out.push(Effect::SealLost { epoch: note.epoch });
+        self.lost_seal_epoch = Some(note.epoch);
+        self.effects.push(Effect::SealLost { epoch: note.epoch });
 
         // If the height is already open, stop its core from signing.
-        if self.lost_this_seal()
-            && !self.awaits_answers()
+        if self.has_lost_current_seal()
+            && !self.awaits_amnesia_check()
             && let Some(current) = &mut self.current
         {
-            current.core.silence();
-            current.building = None;
-            current.votes = false;
+            current.core.stop_signing();
+            current.awaits_block_for = None;
+            current.may_sign = false;
         }
 
         // A node that may not sign in this epoch no longer has to wait for the amnesia check.
-        self.release(now)
+        self.try_open_height(now)
     }
 }
 
@@ -259,7 +262,11 @@ impl Driver {
 ///
 /// The lock is the block of this node's last precommit that is not for nil. The block and its
 /// prevotes were durable before that precommit was sent, so only a damaged log lacks them.
-pub(super) fn lock_in(records: &[LogRecord], me: &PublicKey, current: &Current) -> Option<Lock> {
+pub(super) fn lock_from_log(
+    records: &[LogRecord],
+    me: &PublicKey,
+    current: &CurrentHeight,
+) -> Option<Lock> {
     let epoch = current.committee.epoch();
     let height = current.start.height;
     let entries = || records.iter().map(|record| &record.entry);

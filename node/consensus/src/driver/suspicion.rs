@@ -22,7 +22,7 @@ impl Driver {
     /// Suspects a peer whose last connection has closed, if it is a validator.
     pub(super) fn suspect(&mut self, peer: PublicKey) {
         let is_validator = self.validators().is_some_and(|set| set.contains(&peer));
-        if is_validator && self.suspects.insert(peer) {
+        if is_validator && self.suspected_validators.insert(peer) {
             self.start_grace_period();
         }
     }
@@ -31,9 +31,13 @@ impl Driver {
     /// round is not given up at once, because another peer may still relay the proposal.
     pub(super) fn start_grace_period(&mut self) {
         if let Some(leader) = self.awaited_suspected_leader() {
-            let grace_period = timeout(&self.config.timing, TimerKind::Suspect, FIRST_ROUND);
+            let grace_period = timeout(
+                &self.config.timing,
+                TimerKind::DisconnectedLeader,
+                FIRST_ROUND,
+            );
             let after = grace_period + self.latencies.round_trip(&leader);
-            self.set_timer(TimerKind::Suspect, FIRST_ROUND, after);
+            self.set_timer(TimerKind::DisconnectedLeader, FIRST_ROUND, after);
         }
     }
 
@@ -44,7 +48,7 @@ impl Driver {
         }
 
         self.cancel_timer(TimerKind::Propose, FIRST_ROUND);
-        self.feed(CoreInput::Timer {
+        self.feed_core(CoreInput::Timer {
             kind: TimerKind::Propose,
             round: FIRST_ROUND,
         })
@@ -56,7 +60,7 @@ impl Driver {
         let leader = current.committee.proposer(FIRST_ROUND);
 
         let awaits_proposal = self.is_timer_set(TimerKind::Propose, FIRST_ROUND)
-            && !current.signed.contains_key(&FIRST_ROUND);
-        (awaits_proposal && self.suspects.contains(leader)).then_some(*leader)
+            && !current.proposed_hashes.contains_key(&FIRST_ROUND);
+        (awaits_proposal && self.suspected_validators.contains(leader)).then_some(*leader)
     }
 }

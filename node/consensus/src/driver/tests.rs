@@ -11,8 +11,8 @@ use axolotl_common::{CommitCertificate, Origin, ValidatorSet, genesis::Timing};
 
 use super::*;
 use crate::{
-    input::{BlockSummary, Verdict},
-    proposer::Terms,
+    input::{BlockSummary, ExecutionVerdict},
+    proposer::LeaderTerms,
     test_support::{chain, key, set, testimony},
 };
 
@@ -33,20 +33,20 @@ fn summary(bytes: &[u8]) -> Option<BlockSummary> {
     })
 }
 
-fn config(number: u8) -> Config {
-    Config {
+fn config(number: u8) -> ConsensusConfig {
+    ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
         timing: Timing::default(),
-        terms: Terms {
+        leader_terms: LeaderTerms {
             origin: Origin::ZERO,
-            blocks: 1_000,
-            min_blocks: None,
+            term_blocks: 1_000,
+            min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        summary,
+        read_summary: summary,
     }
 }
 
@@ -83,7 +83,7 @@ impl Loopback {
             target,
         };
         for node in 0..this.drivers.len() {
-            this.queue.push_back((node, Input::Work(true)));
+            this.queue.push_back((node, Input::HasWork(true)));
             let start = start(1, &this.set, None);
             let effects = this.drivers[node].replay(Now::ZERO, start, Vec::new());
             this.perform(node, effects);
@@ -114,13 +114,13 @@ impl Loopback {
                 }
                 Effect::BuildBlock { height, round, .. } => {
                     let (hash, bytes) = block(height, me, 0);
-                    let built = Input::Built {
+                    let built = Input::BlockBuilt {
                         height,
                         round,
                         block: hash,
-                        bytes,
-                        transactions: 0,
-                        gas: 0,
+                        block_bytes: bytes,
+                        transaction_count: 0,
+                        gas_used: 0,
                     };
                     self.queue.push_back((node, built));
                 }
@@ -130,10 +130,10 @@ impl Loopback {
                     block,
                     ..
                 } => {
-                    let verdict = Verdict::Valid;
+                    let verdict = ExecutionVerdict::Valid;
                     self.queue.push_back((
                         node,
-                        Input::Checked {
+                        Input::BlockChecked {
                             height,
                             round,
                             block,
@@ -141,14 +141,17 @@ impl Loopback {
                         },
                     ));
                 }
-                Effect::Commit { certificate, bytes } => {
+                Effect::Commit {
+                    certificate,
+                    block_bytes: bytes,
+                } => {
                     assert!(!dirty, "committed before the log was flushed");
                     assert_eq!(certificate.verify(&chain(), &self.set), Ok(()));
                     let next = certificate.height.next().0;
                     let builder = summary(&bytes).map(|s| s.builder);
                     self.committed[node].push((certificate, bytes));
                     if next <= self.target {
-                        let begin = Input::Begin(start(next, &self.set, builder));
+                        let begin = Input::BeginHeight(start(next, &self.set, builder));
                         self.queue.push_back((node, begin));
                     }
                 }
@@ -212,7 +215,7 @@ fn after_a_sync_a_node_catches_up_from_its_buffered_messages() {
     assert!(net.committed[3].is_empty());
     let leader = Some(key(1).public());
     net.queue
-        .push_back((3, Input::Begin(start(12, &net.set, leader))));
+        .push_back((3, Input::BeginHeight(start(12, &net.set, leader))));
     net.run();
     let committed = net.committed[3].iter().map(|(c, _)| c.height.0);
     assert_eq!(committed.collect::<Vec<_>>(), (12..=20).collect::<Vec<_>>());
@@ -228,12 +231,12 @@ fn at_height_five() -> (Driver, Arc<ValidatorSet>) {
         let from = key(other).public();
         driver.step(Now::ZERO, testimony(from, None));
     }
-    assert!(!driver.awaits_answers());
+    assert!(!driver.awaits_amnesia_check());
     (driver, set)
 }
 
 fn vote(epoch: u64, height: u64, round: u32, validator: u8) -> Message {
-    let mut signer = Signer::new(chain(), key(validator));
+    let mut signer = ConsensusSigner::new(chain(), key(validator));
     let vote = crate::message::Vote {
         epoch: Epoch(epoch),
         height: Height(height),
@@ -248,7 +251,7 @@ fn vote(epoch: u64, height: u64, round: u32, validator: u8) -> Message {
 
 fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Hash, Bytes) {
     let (hash, bytes) = block(Height(height), key(builder).public(), 1);
-    let mut signer = Signer::new(chain(), key(proposer));
+    let mut signer = ConsensusSigner::new(chain(), key(proposer));
     let proposal = crate::message::Proposal {
         epoch: Epoch(3),
         height: Height(5),
@@ -331,7 +334,7 @@ fn admission_depends_on_epoch_height_signature_and_block() {
 fn the_leader_waits_for_the_min_block_interval_or_the_empty_block_interval() {
     let (mut driver, set) = at_height_five();
     driver.config.timing.min_block_interval_ms = 100;
-    driver.step(Now::ZERO, Input::Begin(start(6, &set, None)));
+    driver.step(Now::ZERO, Input::BeginHeight(start(6, &set, None)));
     let next = TimerId {
         height: Height(6),
         round: Round(0),
@@ -341,14 +344,18 @@ fn the_leader_waits_for_the_min_block_interval_or_the_empty_block_interval() {
         let mut effects = effects.iter();
         effects.any(|effect| matches!(effect, Effect::BuildBlock { .. }))
     };
-    assert!(driver.timers.contains(&next), "{:?}", driver.timers);
-    let effects = driver.step(Now::ZERO, Input::Work(true));
+    assert!(
+        driver.active_timers.contains(&next),
+        "{:?}",
+        driver.active_timers
+    );
+    let effects = driver.step(Now::ZERO, Input::HasWork(true));
     assert!(!builds(&effects), "{effects:?}");
     let effects = driver.step(Now::ZERO, Input::Timer(next));
     assert!(builds(&effects), "{effects:?}");
     // Without transactions the empty block comes after the whole of its interval.
-    driver.step(Now::ZERO, Input::Work(false));
-    driver.step(Now::ZERO, Input::Begin(start(7, &set, None)));
+    driver.step(Now::ZERO, Input::HasWork(false));
+    driver.step(Now::ZERO, Input::BeginHeight(start(7, &set, None)));
     let height = Height(7);
     let effects = driver.step(Now::ZERO, Input::Timer(TimerId { height, ..next }));
     let empty = effects.iter().any(|effect| {
@@ -366,7 +373,7 @@ fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
         if let Payload::Proposal { proposal, block } = &mut message.payload {
             let mut moved = proposal.proposal;
             moved.height = Height(height);
-            *proposal = Signer::new(chain(), key(2))
+            *proposal = ConsensusSigner::new(chain(), key(2))
                 .sign_proposal(moved)
                 .unwrap()
                 .unwrap();
@@ -393,7 +400,7 @@ fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
         limits,
         ..start(6, &set, None)
     };
-    let effects = driver.step(Now::ZERO, Input::Begin(next));
+    let effects = driver.step(Now::ZERO, Input::BeginHeight(next));
     let pause = Effect::SetTimer {
         id: driver.timer_id(TimerKind::NextBlock, Round(0)),
         after: Duration::from_millis(700),
@@ -410,11 +417,11 @@ fn only_the_proposer_shortens_a_batch_timeout() {
         driver.config.timing.batch_timeout_ms = Some(250);
         driver.config.timing.min_block_interval_ms = min_interval_ms;
         // Two batches in 100 ms.
-        driver.pace.started(ms(0));
-        driver.pace.started(ms(100));
-        driver.pace.built(10, 10_000_000);
+        driver.pace.note_build_started(ms(0));
+        driver.pace.note_build_started(ms(100));
+        driver.pace.note_block_built(10, 10_000_000);
         let leader = Some(key(leader).public());
-        let effects = driver.step(ms(110), Input::Begin(start(6, &set, leader)));
+        let effects = driver.step(ms(110), Input::BeginHeight(start(6, &set, leader)));
         let pause = Effect::SetTimer {
             id: driver.timer_id(TimerKind::NextBlock, Round(0)),
             after: ms(expected),
@@ -429,9 +436,9 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
     for (fixed_fee_gas_limit, expected) in [(None, 40), (Some(20_000_000), 140)] {
         let (mut driver, set) = at_height_five();
         driver.config.timing.batch_timeout_ms = Some(250);
-        driver.pace.started(ms(0));
-        driver.pace.started(ms(100));
-        driver.pace.built(10, 10_000_000);
+        driver.pace.note_build_started(ms(0));
+        driver.pace.note_build_started(ms(100));
+        driver.pace.note_block_built(10, 10_000_000);
         let mut next = start(6, &set, Some(key(1).public()));
         next.limits = Some(crate::HeightLimits {
             min_block_interval_ms: 0,
@@ -440,7 +447,7 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
             fixed_fee_gas_limit,
         });
         driver.step(ms(110), Input::Backlog(5));
-        let effects = driver.step(ms(110), Input::Begin(next));
+        let effects = driver.step(ms(110), Input::BeginHeight(next));
         let pause = Effect::SetTimer {
             id: driver.timer_id(TimerKind::NextBlock, Round(0)),
             after: ms(expected),
@@ -463,18 +470,18 @@ fn at_light_load_the_leader_skips_the_pause_between_blocks_while_it_has_credit()
             let (mut driver, set) = at_height_five();
             driver.config.timing.batch_timeout_ms = Some(250);
             driver.config.timing.min_block_interval_ms = min_interval_ms;
-            driver.credit = BlockCredit::new(Duration::from_millis(250));
-            driver.pace.built(transactions, 21_000);
+            driver.block_credit = BlockCredit::new(Duration::from_millis(250));
+            driver.pace.note_block_built(transactions, 21_000);
             let next = start(height, &set, Some(key(leader).public()));
-            driver.step(Now::ZERO, Input::Work(is_work_first));
-            driver.step(Now::ZERO, Input::Begin(next));
+            driver.step(Now::ZERO, Input::HasWork(is_work_first));
+            driver.step(Now::ZERO, Input::BeginHeight(next));
             let pause = driver.timer_id(TimerKind::NextBlock, Round(0));
             if !is_work_first {
-                assert!(driver.timers.contains(&pause), "{case}");
-                driver.step(Now::ZERO, Input::Work(true));
+                assert!(driver.active_timers.contains(&pause), "{case}");
+                driver.step(Now::ZERO, Input::HasWork(true));
             }
             assert_eq!(driver.round().is_some(), skips, "{case}");
-            assert_eq!(driver.timers.contains(&pause), !skips, "{case}");
+            assert_eq!(driver.active_timers.contains(&pause), !skips, "{case}");
         }
     }
 }
@@ -484,31 +491,31 @@ fn under_load_the_proposer_delays_its_build_to_batch_transactions() {
     let ms = Duration::from_millis;
     let (mut driver, set) = at_height_five();
     let leader = Some(key(1).public());
-    driver.step(ms(900), Input::Work(true));
+    driver.step(ms(900), Input::HasWork(true));
     let builds = |effects: &[Effect]| {
         let mut effects = effects.iter();
         effects.any(|effect| matches!(effect, Effect::BuildBlock { .. }))
     };
     // Two blocks within 10 ms, the second one with half of the transactions for which the distance is the longest.
     for (height, now) in [(6, ms(1_000)), (7, ms(1_010))] {
-        let effects = driver.step(now, Input::Begin(start(height, &set, leader)));
+        let effects = driver.step(now, Input::BeginHeight(start(height, &set, leader)));
         assert!(builds(&effects), "height {height}: {effects:?}");
         let (hash, bytes) = block(Height(height), key(1).public(), 0);
-        let built = Input::Built {
+        let built = Input::BlockBuilt {
             height: Height(height),
             round: Round(0),
             block: hash,
-            bytes,
-            transactions: 20,
-            gas: 420_000,
+            block_bytes: bytes,
+            transaction_count: 20,
+            gas_used: 420_000,
         };
         driver.step(now, built);
     }
-    let effects = driver.step(ms(1_020), Input::Begin(start(8, &set, leader)));
+    let effects = driver.step(ms(1_020), Input::BeginHeight(start(8, &set, leader)));
     let id = TimerId {
         height: Height(8),
         round: Round(0),
-        kind: TimerKind::Gather,
+        kind: TimerKind::GatherTransactions,
     };
     let after = ms(20);
     assert!(
@@ -524,15 +531,15 @@ fn a_leader_that_shuts_down_names_a_successor_without_waiting_for_work() {
     let mut net = Loopback::new(4, 20);
     net.run();
     let leader = &mut net.drivers[0];
-    leader.config.terms.min_blocks = Some(1);
-    leader.step(Now::ZERO, Input::Work(false));
-    leader.step(Now::ZERO, Input::Leave);
+    leader.config.leader_terms.min_term_blocks = Some(1);
+    leader.step(Now::ZERO, Input::HasWork(false));
+    leader.step(Now::ZERO, Input::PrepareToStop);
     for (height, builder, leads) in [(21, 1, true), (22, 2, false)] {
         let start = start(height, &net.set, Some(key(builder).public()));
-        let effects = leader.step(Now::ZERO, Input::Begin(start));
+        let effects = leader.step(Now::ZERO, Input::BeginHeight(start));
         let names = |effect: &Effect| matches!(effect, Effect::BuildBlock { successor, .. } if successor.is_some());
         assert_eq!(effects.iter().any(names), leads, "{effects:?}");
-        assert_eq!(leader.passes_lead_on(), leads);
+        assert_eq!(leader.is_transferring_leadership(), leads);
     }
 }
 
@@ -546,11 +553,11 @@ fn an_idle_height_starts_no_round_until_work_arrives() {
         });
         kinds.collect()
     };
-    let effects = driver.step(Now::ZERO, Input::Begin(start(6, &set, None)));
+    let effects = driver.step(Now::ZERO, Input::BeginHeight(start(6, &set, None)));
     assert_eq!(timers(&effects), [TimerKind::EmptyBlock]);
     assert_eq!(driver.round(), None);
-    assert!(driver.step(Now::ZERO, Input::Work(false)).is_empty());
-    let effects = driver.step(Now::ZERO, Input::Work(true));
+    assert!(driver.step(Now::ZERO, Input::HasWork(false)).is_empty());
+    let effects = driver.step(Now::ZERO, Input::HasWork(true));
     assert!(timers(&effects).contains(&TimerKind::Propose));
     assert!(
         effects.contains(&Effect::BuildBlock {
@@ -566,17 +573,17 @@ fn an_idle_height_starts_no_round_until_work_arrives() {
     // Sync was first: nothing of the abandoned height stays.
     let effects = driver.step(
         Now::ZERO,
-        Input::Begin(start(8, &set, Some(key(3).public()))),
+        Input::BeginHeight(start(8, &set, Some(key(3).public()))),
     );
     assert_eq!(driver.height(), Some(Height(8)));
     let (hash, bytes) = block(Height(6), key(1).public(), 0);
-    let late = Input::Built {
+    let late = Input::BlockBuilt {
         height: Height(6),
         round: Round(0),
         block: hash,
-        bytes,
-        transactions: 0,
-        gas: 0,
+        block_bytes: bytes,
+        transaction_count: 0,
+        gas_used: 0,
     };
     assert!(driver.step(Now::ZERO, late).is_empty(), "{effects:?}");
 }
@@ -585,7 +592,7 @@ fn an_idle_height_starts_no_round_until_work_arrives() {
 fn messages_of_later_heights_or_newer_epochs_trigger_a_sync() {
     let behind = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
-            Effect::Behind { height_seen } => Some(height_seen.0),
+            Effect::StartSync { height_seen } => Some(height_seen.0),
             _ => None,
         })
     };
@@ -607,7 +614,7 @@ fn messages_of_later_heights_or_newer_epochs_trigger_a_sync() {
     let id = TimerId {
         height: Height(5),
         round: Round(0),
-        kind: TimerKind::Behind,
+        kind: TimerKind::SyncDelay,
     };
     let effects = driver.step(Now::ZERO, Input::Timer(id));
     assert_eq!(behind(&effects), Some(6));
@@ -628,7 +635,7 @@ fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
         last_certificate,
         ..start(6, &set, None)
     };
-    driver.step(ms(1_000), Input::Begin(next));
+    driver.step(ms(1_000), Input::BeginHeight(next));
     for (now, is_answered) in [
         (1_001, false),
         (1_349, false),
@@ -641,7 +648,11 @@ fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
         });
         assert_eq!(answers, is_answered, "at {now} ms: {effects:?}");
         let last = driver.last_votes().find(|v| v.validator == key(4).public());
-        assert_eq!(last.unwrap().at, ms(now), "it counts as attendance");
+        assert_eq!(
+            last.unwrap().last_seen_at,
+            ms(now),
+            "it counts as attendance"
+        );
     }
 }
 
@@ -652,11 +663,11 @@ fn a_replay_resends_the_same_votes_with_new_copy_numbers() {
     let mut effects = driver.step(Now::ZERO, Input::Message(message));
     effects.extend(driver.step(
         Now::ZERO,
-        Input::Checked {
+        Input::BlockChecked {
             height: Height(5),
             round: Round(0),
             block: hash,
-            verdict: Verdict::Valid,
+            verdict: ExecutionVerdict::Valid,
         },
     ));
     let records: Vec<LogRecord> = effects
@@ -717,7 +728,7 @@ fn an_own_vote_that_the_log_lacks_makes_the_node_unfit() {
     assert!(effects.contains(&Effect::Unfit { vote: own }));
     assert!(driver.is_unfit());
     // The node follows, but proposes and signs nothing.
-    let effects = driver.step(Now::ZERO, Input::Work(true));
+    let effects = driver.step(Now::ZERO, Input::HasWork(true));
     assert_eq!(driver.round(), Some(Round(0)));
     assert!(
         !effects
@@ -730,7 +741,7 @@ fn an_own_vote_that_the_log_lacks_makes_the_node_unfit() {
 fn two_conflicting_own_votes_in_the_log_are_fatal() {
     let set = Arc::new(set(3, &[1]));
     let record = |block: Option<Hash>| {
-        let mut signer = Signer::new(chain(), key(1));
+        let mut signer = ConsensusSigner::new(chain(), key(1));
         let vote = crate::message::Vote {
             epoch: Epoch(3),
             height: Height(5),
@@ -752,5 +763,8 @@ fn two_conflicting_own_votes_in_the_log_are_fatal() {
         matches!(effects[..], [Effect::Fatal(FatalError::LogContradiction)]),
         "{effects:?}"
     );
-    assert!(driver.step(Now::ZERO, Input::Work(true)).is_empty(), "dead");
+    assert!(
+        driver.step(Now::ZERO, Input::HasWork(true)).is_empty(),
+        "dead"
+    );
 }

@@ -5,7 +5,7 @@ use axolotl_common::{Epoch, Height, Origin, VolumeId, genesis::Timing};
 use super::*;
 use crate::{
     input::HeightStart,
-    proposer::Terms,
+    proposer::LeaderTerms,
     test_support::{chain, key, set, testimony},
 };
 
@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Validator 1 of 1 to 4, idle at height 5 since time zero, on a chain with one block a minute.
 fn idle_validator() -> (Heartbeats, Driver) {
-    let config = Config {
+    let config = ConsensusConfig {
         chain: chain(),
         key: key(1),
         volume: VolumeId([1; 16]),
@@ -22,13 +22,13 @@ fn idle_validator() -> (Heartbeats, Driver) {
             empty_block_interval_ms: 60_000,
             ..Timing::default()
         },
-        terms: Terms {
+        leader_terms: LeaderTerms {
             origin: Origin::ZERO,
-            blocks: 1_000,
-            min_blocks: None,
+            term_blocks: 1_000,
+            min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        summary: |_| None,
+        read_summary: |_| None,
     };
     let heartbeats = Heartbeats::new(&config).unwrap();
     let mut driver = Driver::new(config);
@@ -45,7 +45,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
     for from in [2, 3, 4].map(|number| key(number).public()) {
         driver.step(Now::ZERO, testimony(from, None));
     }
-    assert!(driver.votes() && driver.is_resting());
+    assert!(driver.is_voter() && driver.awaits_empty_block());
     (heartbeats, driver)
 }
 
@@ -93,11 +93,15 @@ fn only_new_authentic_heartbeats_of_this_height_count() {
             is_fault,
             "{refused:?}"
         );
-        assert_eq!(heartbeats.contact(2 * SECOND), None, "{refused:?}");
+        assert_eq!(
+            heartbeats.time_since_quorum_contact(2 * SECOND),
+            None,
+            "{refused:?}"
+        );
     }
     heartbeats.receive(3 * SECOND, &driver, signed(3, 1));
     assert_eq!(
-        heartbeats.contact(3 * SECOND),
+        heartbeats.time_since_quorum_contact(3 * SECOND),
         Some(2 * SECOND),
         "the oldest of the quorum"
     );
@@ -116,13 +120,16 @@ fn a_flood_of_heartbeats_is_relayed_only_four_times_a_second() {
 #[test]
 fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
     let (mut heartbeats, driver) = idle_validator();
-    assert_eq!(heartbeats.block_due(&driver), Some(WATCHFUL_INTERVAL));
+    assert_eq!(
+        heartbeats.early_block_due_at(&driver),
+        Some(FREQUENT_BLOCK_INTERVAL)
+    );
     for (author, at) in [(2, 20), (3, 21), (4, 22)] {
         heartbeats.receive(at * SECOND, &driver, signed(author, 1));
     }
     assert_eq!(
-        heartbeats.block_due(&driver),
-        Some(20 * SECOND + MISSED_AFTER)
+        heartbeats.early_block_due_at(&driver),
+        Some(20 * SECOND + HEARTBEAT_TIMEOUT)
     );
     for (sequence, votes, wants_blocks) in [(2, true, true), (3, false, false)] {
         let asks = PeerHeartbeat {
@@ -131,6 +138,9 @@ fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
             ..heartbeat(4, sequence)
         };
         heartbeats.receive(22 * SECOND, &driver, asks.sign(&chain(), &key(4)));
-        assert_eq!(heartbeats.block_due(&driver), Some(WATCHFUL_INTERVAL));
+        assert_eq!(
+            heartbeats.early_block_due_at(&driver),
+            Some(FREQUENT_BLOCK_INTERVAL)
+        );
     }
 }

@@ -10,7 +10,7 @@ fn blocks_that_a_disconnected_validator_needs_are_kept_for_a_day() {
         let reports = reports.iter().copied();
         let reports = reports.map(|(number, at)| (key(number).public(), Height(at)));
         let now = start + Duration::from_secs(hours * 3_600);
-        heads.needed(now, &own, &[Some(&four), None], &reports.collect())
+        heads.lowest_needed_height(now, &own, &[Some(&four), None], &reports.collect())
     };
     assert_eq!(needed(0, &[(2, 90)]), None, "two of four are no quorum");
     let unheard = Some(Height(0));
@@ -33,7 +33,7 @@ fn a_replaced_validator_no_longer_prevents_pruning_once_forgotten() {
         .into();
     for (set, expected) in [(&before, 0), (&after, 90)] {
         heads.forget_replaced(&[Some(set)]);
-        let needed = heads.needed(Duration::ZERO, &own, &[Some(set)], &reports);
+        let needed = heads.lowest_needed_height(Duration::ZERO, &own, &[Some(set)], &reports);
         assert_eq!(needed, Some(Height(expected)));
     }
 }

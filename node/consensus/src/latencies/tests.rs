@@ -28,9 +28,9 @@ fn prevote(height: u64, validator: u8) -> Vote {
 }
 
 /// What validator `me` measures while each of these leads for 100 blocks, one after the other.
-fn measured(me: u8, leaders: &[u8]) -> Latencies {
+fn measured(me: u8, leaders: &[u8]) -> ValidatorLatencies {
     let set = set(0, &[1, 2, 3, 4]);
-    let mut latencies = Latencies::new(key(me).public());
+    let mut latencies = ValidatorLatencies::new(key(me).public());
     let others = (1..=4).filter(|other| *other != me);
     let round_trips: Vec<_> = others
         .map(|other| (key(other).public(), ms(2 * way(me, other))))
@@ -65,7 +65,7 @@ fn a_distant_leader_names_the_validator_with_the_lowest_quorum_latency_as_succes
     let everybody = |_: &PublicKey| true;
     for me in 1..=4 {
         let latencies = measured(me, &[1, 2, 3, 4]);
-        let named = latencies.successor(&set, everybody);
+        let named = latencies.faster_successor(&set, everybody);
         let expected = (me != 2).then(|| key(2).public());
         assert_eq!(named, expected, "{me}: {latencies:?}");
         for leader in 1..=4 {
@@ -76,7 +76,7 @@ fn a_distant_leader_names_the_validator_with_the_lowest_quorum_latency_as_succes
             ways.sort_unstable();
             let (expected, reach) = (
                 ms(ways[1] + EXECUTION),
-                latencies.reach(&key(leader).public(), &set),
+                latencies.quorum_latency(&key(leader).public(), &set),
             );
             let off = reach.unwrap().abs_diff(expected);
             assert!(
@@ -92,21 +92,24 @@ fn an_absent_or_unmeasured_validator_is_not_named_as_successor() {
     let set = set(0, &[1, 2, 3, 4]);
     let absent = key(2).public();
     let latencies = measured(4, &[1, 2, 3, 4]);
-    let named = latencies.successor(&set, |key| *key != absent);
+    let named = latencies.faster_successor(&set, |key| *key != absent);
     // Both of the others are as good.
     let others = [1, 3].map(|other| Some(key(other).public()));
     assert!(others.contains(&named), "{named:?}");
     // The others have not led yet, or this node has not.
-    assert_eq!(measured(4, &[4]).successor(&set, |_| true), None);
-    assert_eq!(measured(4, &[1, 2, 3]).successor(&set, |_| true), None);
+    assert_eq!(measured(4, &[4]).faster_successor(&set, |_| true), None);
+    assert_eq!(
+        measured(4, &[1, 2, 3]).faster_successor(&set, |_| true),
+        None
+    );
     let alone = crate::test_support::set(0, &[4]);
-    assert_eq!(measured(4, &[4]).successor(&alone, |_| true), None);
+    assert_eq!(measured(4, &[4]).faster_successor(&alone, |_| true), None);
 }
 
 #[test]
 fn one_byzantine_validator_of_four_cannot_raise_the_quorum_round_trip() {
     let set = set(0, &[1, 2, 3, 4]);
-    let mut latencies = Latencies::new(key(1).public());
+    let mut latencies = ValidatorLatencies::new(key(1).public());
     assert_eq!(latencies.quorum_round_trip(&set), Duration::ZERO);
     let found = [(2, 40), (3, 80), (4, 60_000), (9, 1)];
     let found = found.map(|(peer, took)| (key(peer).public(), ms(took)));
@@ -123,13 +126,18 @@ fn one_byzantine_validator_of_four_cannot_raise_the_quorum_round_trip() {
 #[test]
 fn measurements_of_validators_that_left_the_set_are_dropped() {
     let mut latencies = measured(1, &[1, 2, 3, 4]);
-    let (round_trip, vote) = latencies.of(&key(2).public());
+    let (round_trip, vote) = latencies.round_trip_and_prevote_delay(&key(2).public());
     assert_eq!(round_trip, Some(ms(80)));
     // From 4 by way of 2, rather than straight.
     assert_eq!(vote, Some(ms(80 + EXECUTION + 40 - 120)));
-    latencies.enter(&set(1, &[1, 2]));
-    assert_eq!(latencies.votes.len(), 2);
-    assert!(latencies.votes.values().all(|votes| votes.len() == 2));
+    latencies.retain_validators(&set(1, &[1, 2]));
+    assert_eq!(latencies.prevote_delays.len(), 2);
+    assert!(
+        latencies
+            .prevote_delays
+            .values()
+            .all(|votes| votes.len() == 2)
+    );
     assert_eq!(latencies.round_trips.len(), 1);
-    assert!(latencies.proposed.len() <= MAX_PROPOSALS);
+    assert!(latencies.recent_proposals.len() <= MAX_TIMED_PROPOSALS);
 }

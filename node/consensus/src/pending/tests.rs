@@ -13,18 +13,22 @@ fn authority() -> KeyPair {
 }
 
 /// Checks a record where `validators` vote on the block at `height`.
-fn with<T>(validators: &ValidatorSet, height: u64, then: impl FnOnce(&Standing<'_>) -> T) -> T {
-    then(&Standing {
+fn with<T>(
+    validators: &ValidatorSet,
+    height: u64,
+    then: impl FnOnce(&RecordCheckContext<'_>) -> T,
+) -> T {
+    then(&RecordCheckContext {
         chain: &chain(),
         authorities: &Authorities {
-            first: Some(authority().public()),
-            offline: Some(OfflineKeys {
+            genesis_key: Some(authority().public()),
+            offline_keys: Some(OfflineKeys {
                 keys: vec![key(91).public()],
                 threshold: 1,
             }),
         },
         validators,
-        height: Height(height),
+        next_height: Height(height),
         forks: ForkSchedule::default(),
         genesis_fork: Fork::PRAGUE,
         params: &ParamsSchedule::default(),
@@ -48,10 +52,10 @@ fn record(validators: &ValidatorSet, number: u64, expiry: Option<u64>) -> EpochR
 /// Offers a record that this node would not vote for, nor for any other.
 fn offer(
     pending: &mut PendingRecords,
-    at: &Standing<'_>,
+    at: &RecordCheckContext<'_>,
     signed: &SignedRecord,
-) -> Result<Kept, NotKept> {
-    pending.offer(at, signed, Duration::ZERO, |_| false)
+) -> Result<RecordInsertion, PlannedRecordRefusal> {
+    pending.insert(at, signed, Duration::ZERO, |_| false)
 }
 
 fn numbers(pending: &PendingRecords) -> Vec<u64> {
@@ -102,8 +106,14 @@ fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
     let mut pending = PendingRecords::default();
     let good = signed(good);
     with(&in_force, 10, |at| {
-        assert_eq!(offer(&mut pending, at, &good), Ok(Kept::New));
-        assert_eq!(offer(&mut pending, at, &good), Ok(Kept::Known));
+        assert_eq!(
+            offer(&mut pending, at, &good),
+            Ok(RecordInsertion::Inserted)
+        );
+        assert_eq!(
+            offer(&mut pending, at, &good),
+            Ok(RecordInsertion::AlreadyPending)
+        );
     });
     assert_eq!(pending.newest(), Some(&good));
 }
@@ -113,21 +123,24 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let numbered = |number| signed(record(&in_force, number, None));
     let mut pending = PendingRecords::default();
-    let is_useful = |waiting: &Waiting| waiting.signed.record.number == Epoch(2);
+    let is_useful = |waiting: &PendingRecord| waiting.signed.record.number == Epoch(2);
     with(&in_force, 10, |at| {
-        let mut offer = |number| pending.offer(at, &numbered(number), Duration::ZERO, is_useful);
+        let mut offer = |number| pending.insert(at, &numbered(number), Duration::ZERO, is_useful);
         for number in [5, 3, 2, 4, 6, 7] {
-            assert_eq!(offer(number), Ok(Kept::New), "{number}");
+            assert_eq!(offer(number), Ok(RecordInsertion::Inserted), "{number}");
         }
-        assert_eq!(offer(3), Err(NotKept::Full(Epoch(3))));
+        assert_eq!(
+            offer(3),
+            Err(PlannedRecordRefusal::TooManyPending(Epoch(3)))
+        );
     });
     assert_eq!(numbers(&pending), [2, 5, 6, 7]);
     // A useful one finds room, whatever its number is.
-    let is_useful = |waiting: &Waiting| waiting.signed.record.number <= Epoch(3);
+    let is_useful = |waiting: &PendingRecord| waiting.signed.record.number <= Epoch(3);
     let offered = with(&in_force, 10, |at| {
-        pending.offer(at, &numbered(3), Duration::ZERO, is_useful)
+        pending.insert(at, &numbered(3), Duration::ZERO, is_useful)
     });
-    assert_eq!(offered, Ok(Kept::New));
+    assert_eq!(offered, Ok(RecordInsertion::Inserted));
     assert_eq!(numbers(&pending), [2, 3, 6, 7]);
     // Two records of one number do not exclude each other.
     let other = EpochRecord {
@@ -135,7 +148,7 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
         ..record(&in_force, 7, None)
     };
     let offered = with(&in_force, 10, |at| offer(&mut pending, at, &signed(other)));
-    assert_eq!(offered, Ok(Kept::New));
+    assert_eq!(offered, Ok(RecordInsertion::Inserted));
     assert_eq!(numbers(&pending), [3, 6, 7, 7]);
 }
 
@@ -155,15 +168,27 @@ fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected(
     };
     let mut pending = PendingRecords::default();
     // (approvals offered, result, signers known afterwards)
-    let table: [(&[Approval], Kept, &[u8]); 7] = [
-        (&[by(5), by(9), forged], Kept::New, &[5]),
-        (&[by(5)], Kept::Known, &[5]),
-        (&[by(4), by(91)], Kept::Approved, &[5, 4, 91]),
-        (&[], Kept::Known, &[5, 4, 91]),
-        (&[by(9)], Kept::Known, &[5, 4, 91]),
+    let table: [(&[Approval], RecordInsertion, &[u8]); 7] = [
+        (&[by(5), by(9), forged], RecordInsertion::Inserted, &[5]),
+        (&[by(5)], RecordInsertion::AlreadyPending, &[5]),
+        (
+            &[by(4), by(91)],
+            RecordInsertion::ApprovalsAdded,
+            &[5, 4, 91],
+        ),
+        (&[], RecordInsertion::AlreadyPending, &[5, 4, 91]),
+        (&[by(9)], RecordInsertion::AlreadyPending, &[5, 4, 91]),
         // A key costs one check in each message, and a forgery does not bar its owner.
-        (&[forged, by(2)], Kept::Known, &[5, 4, 91]),
-        (&[by(2), forged], Kept::Approved, &[5, 4, 91, 2]),
+        (
+            &[forged, by(2)],
+            RecordInsertion::AlreadyPending,
+            &[5, 4, 91],
+        ),
+        (
+            &[by(2), forged],
+            RecordInsertion::ApprovalsAdded,
+            &[5, 4, 91, 2],
+        ),
     ];
     for (approvals, expected, signers) in table {
         let offered = with(&in_force, 10, |at| {
@@ -197,11 +222,14 @@ fn a_fork_cancellation_is_pending_only_while_the_fork_is_scheduled_and_not_yet_a
             in_force: Fork::PRAGUE,
             next: Some(next),
         };
-        let mut at = Standing { forks, ..*at };
-        assert_eq!(offer(&mut pending, &at, &cancel), Ok(Kept::New));
-        assert!(pending.on_head(&at).is_empty());
-        at.height = next.height;
-        let dropped = pending.on_head(&at);
+        let mut at = RecordCheckContext { forks, ..*at };
+        assert_eq!(
+            offer(&mut pending, &at, &cancel),
+            Ok(RecordInsertion::Inserted)
+        );
+        assert!(pending.drop_obsolete(&at).is_empty());
+        at.next_height = next.height;
+        let dropped = pending.drop_obsolete(&at);
         assert_eq!(dropped.len(), 1, "the fork has come: {dropped:?}");
     });
 }
@@ -217,13 +245,13 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
         (
             &in_force,
             12,
-            Some(Dropped::Void(PlannedFault::Expired(Height(12)))),
+            Some(RecordDropReason::Invalid(PlannedFault::Expired(Height(12)))),
         ),
-        (&of(&mine), 11, Some(Dropped::InForce)),
+        (&of(&mine), 11, Some(RecordDropReason::InForce)),
         (
             &of(&other),
             11,
-            Some(Dropped::Void(PlannedFault::Predecessor {
+            Some(RecordDropReason::Invalid(PlannedFault::WrongPredecessor {
                 succeeds: in_force.record_hash(),
                 in_force: of(&other).record_hash(),
             })),
@@ -233,8 +261,8 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
     for (validators, height, expected) in table {
         let mut pending = PendingRecords::default();
         let offered = with(&in_force, 10, |at| offer(&mut pending, at, &signed));
-        assert_eq!(offered, Ok(Kept::New));
-        let dropped = with(validators, height, |at| pending.on_head(at));
+        assert_eq!(offered, Ok(RecordInsertion::Inserted));
+        let dropped = with(validators, height, |at| pending.drop_obsolete(at));
         assert_eq!(pending.newest().is_some(), expected.is_none());
         let expected = expected.map(|why| (Epoch(3), why));
         assert_eq!(dropped, Vec::from_iter(expected));
@@ -242,7 +270,7 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
     // A registry that does not know this yet sends the record once more.
     let mut pending = PendingRecords::default();
     let offered = with(&of(&mine), 11, |at| offer(&mut pending, at, &signed));
-    assert_eq!(offered, Ok(Kept::InForce));
+    assert_eq!(offered, Ok(RecordInsertion::InForce));
     assert_eq!(pending.newest(), None);
 }
 
@@ -266,7 +294,10 @@ fn records_of_a_replaced_authority_are_evicted_first_despite_higher_numbers() {
             .map(stolen)
             .chain([of_successor, stolen(1_005)])
         {
-            assert_eq!(offer(&mut pending, at, &record), Ok(Kept::New));
+            assert_eq!(
+                offer(&mut pending, at, &record),
+                Ok(RecordInsertion::Inserted)
+            );
         }
     });
     assert_eq!(numbers(&pending), [1, 1_003, 1_004, 1_005]);
@@ -299,9 +330,15 @@ fn only_the_latest_valid_parameter_proposal_stays_pending() {
     with(&in_force, 10, |at| {
         let mut pending = PendingRecords::default();
         let mut code = |signed| offer(&mut pending, at, &signed).map_err(|why| why.code());
-        assert_eq!(code(signed(record(&in_force, 1, None))), Ok(Kept::New));
-        assert_eq!(code(gas(2, 30_000_000)), Ok(Kept::New));
-        assert_eq!(code(params(3, ParamsChange::Withdraw)), Ok(Kept::New));
+        assert_eq!(
+            code(signed(record(&in_force, 1, None))),
+            Ok(RecordInsertion::Inserted)
+        );
+        assert_eq!(code(gas(2, 30_000_000)), Ok(RecordInsertion::Inserted));
+        assert_eq!(
+            code(params(3, ParamsChange::Withdraw)),
+            Ok(RecordInsertion::Inserted)
+        );
         assert_eq!(code(gas(2, 30_000_000)), Err("params_superseded"));
         assert_eq!(code(gas(4, 600_000_000)), Err("params_change"));
         assert_eq!(numbers(&pending), [1, 3]);

@@ -28,25 +28,25 @@ fn disk(records: &[LogRecord]) -> DiskEvidence {
     DiskEvidence {
         key: key(1).public(),
         volume: next().validators.members()[0].volume_id,
-        records: records.to_vec(),
-        holes: Vec::new(),
-        epochs: Vec::new(),
-        reached: Height(4),
-        amnesia: Amnesia::default(),
+        log_records: records.to_vec(),
+        log_holes: Vec::new(),
+        epoch_records: Vec::new(),
+        highest_block_ever_held: Height(4),
+        stored_amnesia: Amnesia::default(),
     }
 }
 
-fn decide(records: &[LogRecord]) -> Resume {
-    Startup::decide(&chain(), &next(), &disk(records), &[]).resume
+fn decide(records: &[LogRecord]) -> StartupAction {
+    StartupDecision::decide(&chain(), &next(), &disk(records), &[]).action
 }
 
 fn loss(
     next: &HeightStart,
     disk: &DiskEvidence,
     certified: Option<&CommitCertificate>,
-) -> Option<LossSign> {
+) -> Option<LossEvidence> {
     Some(
-        Startup::decide(&chain(), next, disk, certified.cloned().as_slice())
+        StartupDecision::decide(&chain(), next, disk, certified.cloned().as_slice())
             .amnesia
             .votes?
             .sign,
@@ -56,7 +56,7 @@ fn loss(
 /// Returns the certificate of height 5.
 fn certificate(signers: [u8; 3]) -> CommitCertificate {
     match decide(&[&signers.map(precommit)[..], &[block(1, 5)]].concat()) {
-        Resume::Store {
+        StartupAction::StoreBlock {
             proof: BlockProof::Certificate(certificate),
             ..
         } => certificate,
@@ -96,14 +96,14 @@ fn precommit(validator: u8) -> LogRecord {
 
 #[test]
 fn startup_waits_for_sync_only_if_the_log_reaches_a_later_epoch_or_height() {
-    assert_eq!(decide(&[]), Resume::Consensus);
+    assert_eq!(decide(&[]), StartupAction::StartConsensus);
     for (last, expected) in [
-        (block(1, 4), Resume::Consensus),
-        (block(1, 5), Resume::Consensus),
-        (block(0, 9), Resume::Consensus),
-        (record(2, 5, LogEntry::Seal), Resume::Consensus),
-        (block(1, 6), Resume::Fetch),
-        (block(2, 5), Resume::Fetch),
+        (block(1, 4), StartupAction::StartConsensus),
+        (block(1, 5), StartupAction::StartConsensus),
+        (block(0, 9), StartupAction::StartConsensus),
+        (record(2, 5, LogEntry::Seal), StartupAction::StartConsensus),
+        (block(1, 6), StartupAction::AwaitSync),
+        (block(2, 5), StartupAction::AwaitSync),
     ] {
         let found = decide(&[last.clone(), block(0, 1)]);
         assert_eq!(found, expected, "{last:?}");
@@ -115,7 +115,7 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
     let with = |last: [LogRecord; 2]| {
         decide(&[&[precommit(1), precommit(2), block(1, 6)][..], &last].concat())
     };
-    let Resume::Store {
+    let StartupAction::StoreBlock {
         proof: BlockProof::Certificate(certificate),
         bytes,
     } = with([precommit(3), block(1, 5)])
@@ -125,7 +125,7 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
     assert_eq!((certificate.block, &*bytes), (BLOCK, &b"block"[..]));
     assert_eq!(certificate.verify(&chain(), &set(1, &[1, 2, 3, 4])), Ok(()));
 
-    assert_eq!(with([precommit(3), block(1, 4)]), Resume::Fetch);
+    assert_eq!(with([precommit(3), block(1, 4)]), StartupAction::AwaitSync);
     for third in [
         precommit(2),
         precommit(9),
@@ -134,18 +134,21 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
         vote(3, 4, 0, VoteKind::Precommit),
     ] {
         let found = with([third.clone(), block(1, 5)]);
-        assert_eq!(found, Resume::Fetch, "{third:?}");
+        assert_eq!(found, StartupAction::AwaitSync, "{third:?}");
     }
 }
 
 #[test]
 fn startup_waits_for_sync_if_a_checkpoint_is_above_the_block_and_consensus_logs() {
     let disk = DiskEvidence {
-        reached: Height(5),
+        highest_block_ever_held: Height(5),
         ..disk(&[])
     };
-    let found = Startup::decide(&chain(), &next(), &disk, &[]);
-    assert_eq!((found.resume, found.reached), (Resume::Fetch, Height(5)));
+    let found = StartupDecision::decide(&chain(), &next(), &disk, &[]);
+    assert_eq!(
+        (found.action, found.highest_block_ever_held),
+        (StartupAction::AwaitSync, Height(5))
+    );
 }
 
 #[test]
@@ -158,12 +161,12 @@ fn unreadable_log_records_are_harmless_only_before_a_record_of_a_decided_height(
     ];
     for hole in 0..=records.len() {
         let disk = DiskEvidence {
-            holes: vec![hole],
+            log_holes: vec![hole],
             ..disk(&records)
         };
         assert_eq!(
             loss(&next(), &disk, None),
-            (hole > 1).then_some(LossSign::Hole),
+            (hole > 1).then_some(LossEvidence::Hole),
             "{hole}"
         );
     }
@@ -179,7 +182,7 @@ fn a_log_that_lacks_the_own_precommit_in_the_head_certificate_counts_as_truncate
     let short = disk(&[vote(1, 1, 0, VoteKind::Prevote)]);
     assert_eq!(
         loss(&above([1, 2, 3]), &short, None),
-        Some(LossSign::ShortLog)
+        Some(LossEvidence::ShortLog)
     );
     assert_eq!(loss(&above([2, 3, 4]), &short, None), None);
     assert_eq!(loss(&above([1, 2, 3]), &disk(&[precommit(1)]), None), None);
@@ -190,7 +193,7 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
     let signed = certificate([1, 2, 3]);
     assert_eq!(
         loss(&next(), &disk(&[]), Some(&signed)),
-        Some(LossSign::Vote)
+        Some(LossEvidence::Vote)
     );
     assert_eq!(loss(&next(), &disk(&[precommit(1)]), Some(&signed)), None);
     let forged = CommitCertificate {
@@ -204,11 +207,11 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
 
 #[test]
 fn a_stored_loss_of_votes_applies_unless_the_node_has_voted_since() {
-    for (height, expected) in [(5, Some(LossSign::Vote)), (4, None)] {
+    for (height, expected) in [(5, Some(LossEvidence::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
-        disk.amnesia.votes = Some(LostVotes {
+        disk.stored_amnesia.votes = Some(LostVotes {
             up_to: (Epoch(1), Height(height)),
-            sign: LossSign::Vote,
+            sign: LossEvidence::Vote,
         });
         assert_eq!(loss(&next(), &disk, None), expected);
     }

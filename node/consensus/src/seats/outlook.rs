@@ -7,55 +7,59 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{PublicKey, ValidatorSet};
 
-use crate::{agent::Situation, driver::Driver, input::Now};
+use crate::{agent::LocalView, driver::Driver, input::Now};
 
 /// How far a peer may be behind this node and still count as caught up. The peer's status may be
 /// two seconds old, and the chain may produce a hundred blocks a second.
 const MAX_CAUGHT_UP_LAG_BLOCKS: u64 = 200;
 
-/// The parts of a [`Situation`] that decide whether this node votes for a change of the validators.
+/// The parts of a [`LocalView`] that decide whether this node votes for a change of the validators.
 #[derive(Debug, Default)]
-pub(crate) struct Outlook {
+pub(crate) struct SeatOutlook {
     /// The generation of the authority that this node obeys.
-    pub(crate) generation: u64,
-    /// See [`Situation::fixed_administrators`].
-    pub(crate) fixed_administrators: bool,
+    pub(crate) obeyed_generation: u64,
+    /// See [`LocalView::has_fixed_administrators`].
+    pub(crate) has_fixed_administrators: bool,
     /// Whether the chain has adopted the short form of signatures.
-    pub(crate) short_signatures: bool,
+    pub(crate) has_adopted_short_signatures: bool,
     /// The connected peers that are in this node's epoch, and not far behind its head.
-    caught_up: BTreeSet<PublicKey>,
+    caught_up_peers: BTreeSet<PublicKey>,
     /// The peers that have closed their connection, or are unfit.
-    down: BTreeSet<PublicKey>,
+    down_peers: BTreeSet<PublicKey>,
 }
 
-impl From<&Situation> for Outlook {
-    fn from(node_view: &Situation) -> Self {
+impl From<&LocalView> for SeatOutlook {
+    fn from(node_view: &LocalView) -> Self {
         let own_epoch = node_view.validators.epoch();
         let own_height = node_view.head.height;
 
         let mut caught_up_peers = BTreeSet::new();
-        let mut down_peers: BTreeSet<_> = node_view.closed.iter().map(|(key, _)| *key).collect();
-        for peer in &node_view.peers {
+        let mut down_peers: BTreeSet<_> = node_view
+            .closed_connections
+            .iter()
+            .map(|(key, _)| *key)
+            .collect();
+        for peer in &node_view.connected_peers {
             let lag_blocks = own_height.0.saturating_sub(peer.height.0);
             if peer.epoch == own_epoch && lag_blocks <= MAX_CAUGHT_UP_LAG_BLOCKS {
                 caught_up_peers.insert(peer.key);
             }
-            if peer.unfit {
+            if peer.is_unfit {
                 down_peers.insert(peer.key);
             }
         }
 
         Self {
-            generation: node_view.obeyed_generation(),
-            fixed_administrators: node_view.fixed_administrators,
-            short_signatures: node_view.params.newest().short_signatures,
-            caught_up: caught_up_peers,
-            down: down_peers,
+            obeyed_generation: node_view.obeyed_generation(),
+            has_fixed_administrators: node_view.has_fixed_administrators,
+            has_adopted_short_signatures: node_view.params.newest().short_signatures,
+            caught_up_peers,
+            down_peers,
         }
     }
 }
 
-impl Outlook {
+impl SeatOutlook {
     /// Returns whether the node with this key can be expected to vote if it has a seat in the epoch
     /// that follows `validators`.
     pub(crate) fn is_live(
@@ -65,7 +69,7 @@ impl Outlook {
         validators: &ValidatorSet,
         key: &PublicKey,
     ) -> bool {
-        if self.down.contains(key) || validators.is_vacant(key) {
+        if self.down_peers.contains(key) || validators.is_vacant(key) {
             return false;
         }
 
@@ -74,7 +78,7 @@ impl Outlook {
         if validators.contains(key) {
             driver.is_voting(now, key)
         } else {
-            self.caught_up.contains(key)
+            self.caught_up_peers.contains(key)
         }
     }
 }

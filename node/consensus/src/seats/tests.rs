@@ -10,8 +10,8 @@ const DELAY: Duration = Duration::from_secs(600);
 
 fn authorities() -> Authorities {
     Authorities {
-        first: Some(key(99).public()),
-        offline: Some(OfflineKeys {
+        genesis_key: Some(key(99).public()),
+        offline_keys: Some(OfflineKeys {
             keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
             threshold: 2,
         }),
@@ -70,12 +70,12 @@ fn judge(
             newest_fork: Fork::OSAKA,
             ..SeatRules::default()
         },
-        generation,
+        obeyed_generation: generation,
         validators: &set(0, &[1, 2, 3, 4]),
         is_silent: &is_silent,
         is_live: &|key| !is_silent(key),
-        fixed_administrators: false,
-        short_signatures: false,
+        has_fixed_administrators: false,
+        has_adopted_short_signatures: false,
     };
     view.judge(signed, known).err().map(|fault| fault.code())
 }

@@ -20,7 +20,7 @@ fn read(bytes: &[u8]) -> Option<BlockSummary> {
 
 #[test]
 fn a_summary_is_cached_until_a_different_valid_block_is_read() {
-    let mut summaries = Summaries::new(read);
+    let mut summaries = SummaryCache::new(read);
     let block = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
     for (bytes, height, read) in [
         (block(&[1, 1]), Some(1), 1),
@@ -31,7 +31,9 @@ fn a_summary_is_cached_until_a_different_valid_block_is_read() {
         (block(&[0]), None, 4),
         (block(&[2, 1]), Some(2), 4),
     ] {
-        let found = summaries.of(&bytes).map(|summary| summary.height.0);
+        let found = summaries
+            .get_or_read(&bytes)
+            .map(|summary| summary.height.0);
         assert_eq!((found, READ.load(Relaxed)), (height, read), "{bytes:?}");
     }
 }

@@ -5,7 +5,7 @@ use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
 };
 use axolotl_consensus::{
-    Amnesia, DecodeError, LogEntry, LogRecord, LossSign, LostVotes, Message, PeerHeartbeat,
+    Amnesia, DecodeError, LogEntry, LogRecord, LossEvidence, LostVotes, Message, PeerHeartbeat,
     SignedHeartbeat,
     log_record::{BlockVerdict, StepTimer},
     message::{
@@ -342,7 +342,11 @@ fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
 
 #[test]
 fn stored_amnesia_state_decodes_from_its_golden_bytes() {
-    for (tag, sign) in (0..).zip([LossSign::ShortLog, LossSign::Hole, LossSign::Vote]) {
+    for (tag, sign) in (0..).zip([
+        LossEvidence::ShortLog,
+        LossEvidence::Hole,
+        LossEvidence::Vote,
+    ]) {
         let stored = [
             &b"\x01\x03\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"[..],
             &[tag],

@@ -134,11 +134,11 @@ impl Disk {
         DiskEvidence {
             key,
             volume: self.volume,
-            records,
-            holes,
-            reached: self.reached,
-            epochs: self.epochs.clone(),
-            amnesia: self.amnesia,
+            log_records: records,
+            log_holes: holes,
+            highest_block_ever_held: self.reached,
+            epoch_records: self.epochs.clone(),
+            stored_amnesia: self.amnesia,
         }
     }
 

@@ -5,8 +5,9 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible};
 use axolotl_common::{
     ChainRef, EpochRecord, Hash, SignedRecord, ValidatorSet,
     recovery::{
-        Adopted, BlockFault, ChainView, CheckDraft, DraftError, ExecuteAdopted, Finding,
-        PlaceError, Sets, check_acknowledgements, check_draft,
+        BlockFault, ChainView, CheckDraft, DraftError, ExecuteAdopted, ExecutedAdoptedBlock,
+        RecordValidationError, RecoveryAssessment, ValidatorSets, check_acknowledgements,
+        check_draft,
     },
 };
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use super::ledger::{self, Block, Chain, authorities, chain_ref};
 /// Cached results of the pure checks, which many nodes request with the same arguments.
 #[derive(Debug, Default)]
 pub(crate) struct Judged {
-    drafts: RefCell<BTreeMap<Hash, Result<Finding, DraftError>>>,
+    drafts: RefCell<BTreeMap<Hash, Result<RecoveryAssessment, DraftError>>>,
     acknowledged: RefCell<BTreeMap<Hash, Result<(), DraftError>>>,
 }
 
@@ -34,16 +35,19 @@ impl ExecuteAdopted for Execution<'_> {
         Ok(ledger::hash(block))
     }
 
-    fn execute(&self, block: &[u8]) -> Result<Adopted<Bytes>, PlaceError<Infallible>> {
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<Bytes>, RecordValidationError<Infallible>> {
         let decoded = Block::decode(block).ok_or_else(|| BlockFault::Undecodable {
             detail: "no block".into(),
         })?;
         let valid = self.chain.check(&decoded);
         valid.map_err(|detail| BlockFault::Invalid { detail })?;
         let set = |record: &EpochRecord| ValidatorSet::new(&chain_ref(), record, self.chain.rule);
-        Ok(Adopted {
+        Ok(ExecutedAdoptedBlock {
             executed: Bytes::copy_from_slice(block),
-            carries: decoded.record.as_ref().map(|signed| set(&signed.record)),
+            planned_set: decoded.record.as_ref().map(|signed| set(&signed.record)),
         })
     }
 }
@@ -53,8 +57,8 @@ impl CheckDraft for Execution<'_> {
         &self,
         chain: &ChainRef,
         draft: &EpochRecord,
-        sets: &Sets,
-    ) -> Result<Finding, DraftError> {
+        sets: &ValidatorSets,
+    ) -> Result<RecoveryAssessment, DraftError> {
         let mut asked = borsh::to_vec(draft).unwrap();
         for set in sets.values() {
             asked.extend(set.record_hash().0);
@@ -93,9 +97,9 @@ impl Chain {
             head: self.height(),
             head_hash: self.head(),
             validators: &self.set,
-            previous: self.previous.as_deref(),
+            previous_validators: self.previous.as_deref(),
             sets: &self.sets,
-            block_at: &|height| self.at(height).map(|stored| stored.hash),
+            block_hash_at: &|height| self.at(height).map(|stored| stored.hash),
         })
     }
 }

@@ -12,7 +12,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
     membership::{PlannedFault, RecordKind, check_planned},
     params::FixedParams,
-    recovery::{Sets, with_set},
+    recovery::{ValidatorSets, with_set_added},
 };
 use axolotl_consensus::{BlockSummary, HeightStart};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -174,7 +174,7 @@ pub(crate) struct Chain {
     pub(crate) record: EpochRecord,
     pub(crate) previous: Option<Arc<ValidatorSet>>,
     /// The sets of all epochs so far.
-    pub(crate) sets: Arc<Sets>,
+    pub(crate) sets: Arc<ValidatorSets>,
     /// The recovery record that the next block must carry.
     pub(crate) due: Option<Hash>,
     /// Records in force above the last block.
@@ -220,7 +220,7 @@ impl Chain {
     }
 
     pub(crate) fn holds_all(&self) -> bool {
-        self.origin.holds_all(self.oldest)
+        self.origin.is_history_complete(self.oldest)
     }
 
     /// Returns the number of blocks up to a height, held or not.
@@ -269,7 +269,7 @@ impl Chain {
             .map(|signed| &signed.record)
             .rfind(|record| record.kind == RecordKind::Forced);
         Frontier::new(self.set.epoch(), self.height())
-            .on(forced.map_or(Epoch(0), |record| record.number))
+            .with_timeline(forced.map_or(Epoch(0), |record| record.number))
             .with_hash(self.head())
     }
 
@@ -361,7 +361,9 @@ impl Chain {
     fn forks_above(&self, record: &SignedRecord) -> Result<ForkSchedule, String> {
         match record.record.kind {
             RecordKind::Fork(change) => {
-                let above = self.forks.with(change, self.height().next(), Fork::PRAGUE);
+                let above = self
+                    .forks
+                    .with_change(change, self.height().next(), Fork::PRAGUE);
                 above.map_err(|why| why.to_string())
             }
             _ => Ok(self.forks),
@@ -371,7 +373,8 @@ impl Chain {
     fn check_planned(&self, record: &SignedRecord) -> Result<(), PlannedFault> {
         let height = self.height().next();
         if let Some(change) = record.record.kind.params() {
-            self.params.with(change, height, &FixedParams::default())?;
+            self.params
+                .with_change(change, height, &FixedParams::default())?;
         }
         check_planned(&chain_ref(), authorities(), &self.set, height, record)
     }
@@ -391,7 +394,7 @@ impl Chain {
         if let Some(signed) = &block.record {
             self.forks = self.forks_above(signed)?;
             if let Some(change) = signed.record.kind.params() {
-                self.params = self.params.after(change, block.height);
+                self.params = self.params.with_change_unchecked(change, block.height);
             }
             self.govern(signed.record.clone());
         }
@@ -410,7 +413,7 @@ impl Chain {
 
     fn govern(&mut self, record: EpochRecord) {
         let set = ValidatorSet::new(&chain_ref(), &record, self.rule);
-        self.sets = Arc::new(with_set(&self.sets, set.clone()));
+        self.sets = Arc::new(with_set_added(&self.sets, set.clone()));
         self.previous = Some(std::mem::replace(&mut self.set, Arc::new(set)));
         self.record = record;
     }

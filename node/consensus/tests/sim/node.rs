@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use axolotl_common::{FrontierProofs, Hash, Height, KeyPair, SignedRecord, genesis::Timing};
 use axolotl_consensus::{
-    Config, DiskEvidence, HangDetector, KnownHeads, Now, Startup, Terms, TimerId, Validator,
-    Witnesses,
-    agent::{AgentConfig, Ticket},
+    ConsensusConfig, DiskEvidence, HangDetector, KnownHeads, LeaderTerms, Now,
+    PendingFrontierProofs, StartupDecision, TimerId, Validator,
+    agent::{AgentConfig, ReplyTicket},
     seats::SeatRules,
     timestamps,
 };
@@ -34,11 +34,11 @@ impl Reply {
     pub(crate) const NOBODY: Self = Self { slot: 0, life: 0 };
 
     /// Returns the recipient as a ticket of the agent. There are two slots.
-    pub(crate) fn ticket(self) -> Ticket {
-        Ticket(2 * self.life + self.slot as u64)
+    pub(crate) fn ticket(self) -> ReplyTicket {
+        ReplyTicket(2 * self.life + self.slot as u64)
     }
 
-    pub(crate) fn of(Ticket(number): Ticket) -> Option<Self> {
+    pub(crate) fn of(ReplyTicket(number): ReplyTicket) -> Option<Self> {
         let (slot, life) = (usize::from(!number.is_multiple_of(2)), number / 2);
         (life > 0).then_some(Self { slot, life })
     }
@@ -72,7 +72,7 @@ pub(crate) struct Running {
     pub(crate) unreplayed: Option<DiskEvidence>,
     /// What the registry showed at the start.
     pub(crate) proofs: FrontierProofs,
-    pub(crate) witnesses: Witnesses,
+    pub(crate) witnesses: PendingFrontierProofs,
     /// Whether the registry holds this validator as an old copy.
     pub(crate) is_held: bool,
     /// Timers that are set, with the number of their latest setting.
@@ -130,33 +130,33 @@ impl Node {
     pub(crate) fn boot(
         &mut self,
         timing: Timing,
-        terms: Terms,
+        terms: LeaderTerms,
         seats: SeatRules,
         now: Micros,
     ) -> DiskEvidence {
         self.boot += 1;
-        let config = Config {
+        let config = ConsensusConfig {
             chain: ledger::chain_ref(),
             key: self.key.clone(),
             volume: self.disk.volume,
             incarnation: self.boot,
             timing,
-            terms,
+            leader_terms: terms,
             max_block_bytes: MAX_BLOCK_BYTES,
-            summary: ledger::summary,
+            read_summary: ledger::summary,
         };
         self.running = Some(Running {
             validator: Validator::new(
                 config,
                 AgentConfig {
                     identity: self.key.clone(),
-                    seats,
-                    carries: |bytes| Block::decode(bytes)?.record,
+                    seat_rules: seats,
+                    planned_record_in: |bytes| Block::decode(bytes)?.record,
                 },
             ),
             unreplayed: None,
             proofs: FrontierProofs::default(),
-            witnesses: Witnesses::default(),
+            witnesses: PendingFrontierProofs::default(),
             is_held: false,
             hang: HangDetector::default(),
             timers: BTreeMap::new(),
@@ -187,7 +187,7 @@ impl Node {
             || self
                 .running
                 .as_ref()
-                .is_some_and(|r| r.validator.offered(now).is_some())
+                .is_some_and(|r| r.validator.record_to_propose(now).is_some())
             || chain.due.is_some()
     }
 
@@ -206,7 +206,7 @@ impl Node {
                 .take(MAX_TRANSACTIONS.min(most))
                 .collect(),
             extra: 0,
-            timestamp: timestamps::proposed(self.wall_clock, chain.timestamp()),
+            timestamp: timestamps::for_new_block(self.wall_clock, chain.timestamp()),
             record: record.filter(|record| chain.may_carry(record)).cloned(),
             due: chain.due,
             successor: None,
@@ -216,7 +216,7 @@ impl Node {
     /// Returns why the node must not vote, and is no survivor.
     pub(crate) fn is_unfit(&self) -> bool {
         let unfit = |running: &Running| match &running.unreplayed {
-            Some(disk) => Startup::decide(
+            Some(disk) => StartupDecision::decide(
                 &ledger::chain_ref(),
                 &self.disk.chain.start(),
                 disk,

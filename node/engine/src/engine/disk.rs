@@ -5,7 +5,8 @@ use std::path::Path;
 use axolotl_chain::{Chain, StorageError};
 use axolotl_common::{FrontierProofs, Height, SignedRecord, ValidatorSet};
 use axolotl_consensus::{
-    Amnesia, DiskEvidence, LogEntry, LogRecord, Resume, Startup, agent::Unfitness, proven_block,
+    Amnesia, DiskEvidence, LogEntry, LogRecord, StartupAction, StartupDecision, agent::Unfitness,
+    proven_block,
 };
 use axolotl_ledger::{Block, block::has_record, peek_header};
 use axolotl_storage::{
@@ -68,11 +69,11 @@ impl PreviousRun {
         let evidence = DiskEvidence {
             key: data.key().public(),
             volume: data.volume_id(),
-            epochs: own_epochs(chain, chain.head().height(), &records)?,
-            records,
-            holes,
-            reached: chain.logged_height(),
-            amnesia: amnesia.unwrap_or_default(),
+            epoch_records: own_epochs(chain, chain.head().height(), &records)?,
+            log_records: records,
+            log_holes: holes,
+            highest_block_ever_held: chain.logged_height(),
+            stored_amnesia: amnesia.unwrap_or_default(),
         };
         Ok(Self {
             evidence,
@@ -83,16 +84,16 @@ impl PreviousRun {
     }
 
     /// Decides for the chain's present head.
-    pub fn decide(&self, chain: &Chain) -> Startup {
-        let mut startup = Startup::decide(
+    pub fn decide(&self, chain: &Chain) -> StartupDecision {
+        let mut startup = StartupDecision::decide(
             &chain.spec().chain,
             &next_start(chain),
             &self.evidence,
             &self.proofs.certificates,
         );
         // The node could not notice a short consensus log without the head's certificate.
-        if startup.resume == Resume::Consensus && chain.repairs().has_lost_head() {
-            startup.resume = Resume::Fetch;
+        if startup.action == StartupAction::StartConsensus && chain.repairs().has_lost_head() {
+            startup.action = StartupAction::AwaitSync;
         }
         startup
     }

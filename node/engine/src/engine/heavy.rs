@@ -113,7 +113,7 @@ impl HeavyNotices {
                 for hash in hashes.iter().filter(|hash| txpool.contains(hash)) {
                     let others = self.set_aside.values().filter(|other| other.contains(hash));
                     // One validator is never enough, even where f is zero.
-                    if others.count() + 1 >= validators.blocking().max(2) {
+                    if others.count() + 1 >= validators.blocking_minority().max(2) {
                         txpool.set_aside(hash);
                     }
                 }

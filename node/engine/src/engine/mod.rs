@@ -53,8 +53,8 @@ use axolotl_common::{
     registry_api::{Directive, ProposalFaultReport},
 };
 use axolotl_consensus::{
-    HeightStart, ProposalFault, Testimony,
-    agent::{DirectiveAnswer, DirectiveError, Repeat, Unfitness},
+    AmnesiaAnswer, HeightStart, ProposalFault,
+    agent::{DirectiveAnswer, DirectiveError, ResendSubject, Unfitness},
     seats::SeatFault,
 };
 use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
@@ -123,7 +123,7 @@ enum Inbound {
     /// From a peer's status: the highest vote of this node that the peer holds, and the signed note
     /// of its seal.
     HighestVote {
-        testimony: Box<Testimony>,
+        testimony: Box<AmnesiaAnswer>,
         seal: Option<SealNote>,
     },
     /// The registry's proofs of the frontier, unverified.
@@ -412,11 +412,11 @@ impl Engine {
 
     /// Queues a peer's report of this node's highest vote and seal. Statuses are repeated, so
     /// a dropped one does no harm.
-    pub fn highest_vote_seen(&self, testimony: Testimony, seal: Option<SealNote>) {
+    pub fn highest_vote_seen(&self, testimony: AmnesiaAnswer, seal: Option<SealNote>) {
         let news = {
             let status = self.status.borrow();
             status.asks_for_votes
-                || (status.is_validator && testimony.vote.is_some())
+                || (status.is_validator && testimony.highest_vote.is_some())
                 || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
         };
         if news {
@@ -446,13 +446,13 @@ impl Engine {
     /// are activated.
     pub async fn obey(&self, order: Directive) -> DirectiveAnswer {
         let is_planned = |order: &Directive| match order {
-            Directive::EpochRecord { record } => !record.record.kind.stands_alone(),
+            Directive::EpochRecord { record } => !record.record.kind.takes_effect_between_blocks(),
             _ => false,
         };
         let is_planned = is_planned(&order);
         let (timeout, again) = match is_planned {
-            true => (RECORD_TIMEOUT, Repeat::Record),
-            false => (DIRECTIVE_TIMEOUT, Repeat::Directive),
+            true => (RECORD_TIMEOUT, ResendSubject::Record),
+            false => (DIRECTIVE_TIMEOUT, ResendSubject::Directive),
         };
         let failed = |why: DirectiveError| DirectiveAnswer {
             outcome: Err(why),

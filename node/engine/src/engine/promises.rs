@@ -73,7 +73,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let start = start(1, 1);
         let attempt = 4;
-        let met = Promises::default().meet(&[start], false).unwrap();
+        let met = Promises::default()
+            .accept_registry(&[start], false)
+            .unwrap();
         let promised = met.promise(&Ballot { start, attempt }).unwrap();
         let mut before = Promises::default();
         for next in [met, promised] {

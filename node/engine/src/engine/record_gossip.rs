@@ -49,7 +49,10 @@ mod tests {
     #[test]
     fn a_message_carries_a_record_and_garbage_none() {
         let (spec, _) = spec(1_000);
-        let record = spec.genesis.epoch().sign(&spec.chain, &authority());
+        let record = spec
+            .genesis
+            .first_epoch_record()
+            .sign(&spec.chain, &authority());
         let (one, two) = (encode_message(1, &record), encode_message(2, &record));
         assert_ne!(one, two, "a copy must differ to be passed on again");
         assert_eq!(decode_message(&one), Some(record.clone()));

@@ -16,15 +16,16 @@ use std::{
 use axolotl_chain::{Chain, Head};
 use axolotl_common::Mandate;
 use axolotl_common::{
-    CommitCertificate, Frontier, FrontierProofs, Gap, Hash, Height, KeyPair, PublicKey, Round,
-    membership::MAX_MEMBERS, registry_api::Directive,
+    CommitCertificate, Frontier, FrontierGap, FrontierProofs, Hash, Height, KeyPair, PublicKey,
+    Round, membership::MAX_MEMBERS, registry_api::Directive,
 };
 use axolotl_consensus::{
-    Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogEntry, Message, Relays,
-    Resume, SignedHeartbeat, Terms, TimerKind, Validator, Witnesses,
-    agent::{AgentConfig, Notice, Ticket, Unfitness},
-    in_one_turn,
+    Admission, BlockSummary, ConsensusConfig, DeferredRelays, Effect, Input, LeaderTerms, LogEntry,
+    Message, PendingFrontierProofs, RelayLimiter, SignedHeartbeat, StartupAction, TimerKind,
+    Validator,
+    agent::{AgentConfig, AgentEvent, ReplyTicket, Unfitness},
     message::Payload,
+    order_as_one_turn,
     seats::SeatRules,
 };
 use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
@@ -66,8 +67,8 @@ const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The engine's loop and all it owns.
 pub(super) struct Runner {
     validator: Validator,
-    witnesses: Witnesses,
-    relays: Relays,
+    witnesses: PendingFrontierProofs,
+    relays: RelayLimiter,
     deferred: DeferredRelays,
     log: ConsensusLog,
     network: Network,
@@ -97,9 +98,9 @@ pub(super) struct Runner {
     /// Generation of the authority that this node obeys.
     mandate: watch::Receiver<Mandate>,
     /// Long tasks of the agent: one at a time, and those that exceeded their time.
-    tasks: JoinSet<Notice>,
+    tasks: JoinSet<AgentEvent>,
     /// Callers that wait for the agent.
-    waiting: BTreeMap<Ticket, Waiting>,
+    waiting: BTreeMap<ReplyTicket, Waiting>,
     /// Tickets given out.
     tickets: u64,
     /// Kept while this node is about to stop and still leads.
@@ -135,20 +136,20 @@ impl Runner {
         };
         let agent = AgentConfig {
             identity,
-            seats: SeatRules::from(&spec.genesis),
-            carries: axolotl_ledger::read_planned,
+            seat_rules: SeatRules::from(&spec.genesis),
+            planned_record_in: axolotl_ledger::read_planned,
         };
         // Half the interval at which validators repeat their messages: each repetition goes on.
-        let relays = Relays::new(Duration::from_millis(axolotl.timing.rebroadcast_ms / 2));
-        let config = Config {
+        let relays = RelayLimiter::new(Duration::from_millis(axolotl.timing.rebroadcast_ms / 2));
+        let config = ConsensusConfig {
             chain: spec.chain,
             key: signing_key,
             volume: parts.volume,
             timing: axolotl.timing.clone(),
-            terms: Terms::from(&spec.genesis),
+            leader_terms: LeaderTerms::from(&spec.genesis),
             max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
             incarnation: parts.incarnation,
-            summary,
+            read_summary: summary,
         };
         let next = next_start(&parts.chain);
         let (status, watched) = watch::channel(EngineStatus {
@@ -175,7 +176,7 @@ impl Runner {
         });
         let runner = Self {
             validator: Validator::new(config, agent),
-            witnesses: Witnesses::default(),
+            witnesses: PendingFrontierProofs::default(),
             relays,
             deferred: DeferredRelays::default(),
             log: parts.log,
@@ -258,26 +259,29 @@ impl Runner {
 
     /// Feeds the log to consensus.
     async fn replay(&mut self, previous: PreviousRun) -> Result<(), EngineError> {
-        let (start, own) = (next_start(&self.chain), self.witnesses.signed_by(&self.key));
+        let (start, own) = (
+            next_start(&self.chain),
+            self.witnesses.votes_and_seal_of(&self.key),
+        );
         for input in self
             .verified_proofs()
             .into_iter()
-            .chain([Input::Hold(previous.is_held)])
+            .chain([Input::HeldAsOldCopy(previous.is_held)])
         {
             // Before its first height the validator only takes note, and has no effects.
             self.validator.step(since(self.start), input);
         }
         if self.unfit.is_none() {
             let amnesia = previous.decide(&self.chain).amnesia;
-            if amnesia != previous.evidence.amnesia {
+            if amnesia != previous.evidence.stored_amnesia {
                 remember(&self.data, amnesia)?;
             }
             if let Some(lost) = amnesia.votes {
                 tracing::error!(height = %lost.up_to.1, evidence = ?lost.sign, "the consensus log is damaged, or an old copy; not voting until the other validators show that it is safe");
             }
-            self.validator.recall(amnesia);
+            self.validator.restore_amnesia(amnesia);
         }
-        let mut records = previous.evidence.records;
+        let mut records = previous.evidence.log_records;
         if self.unfit.is_some() {
             // The rest may be incomplete, and restores no vote.
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
@@ -288,7 +292,7 @@ impl Runner {
         self.inputs(own).await?;
         self.tell_begin();
         self.note_seals();
-        let sealed = self.validator.driver().sealed();
+        let sealed = self.validator.driver().sealed_epoch();
         self.status
             .send_modify(|status| (status.sealed, status.regains) = (sealed, None));
         self.facts(|facts| facts.sealed = sealed);
@@ -304,21 +308,21 @@ impl Runner {
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
-        let (mut ordered, mut is_reported) = (Resume::Fetch, false);
+        let (mut ordered, mut is_reported) = (StartupAction::AwaitSync, false);
         let mut damaged = self.chain.repairs().damaged();
         let mut overdue = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
         loop {
             if !self.chain.lacks_state() {
                 let (head, startup) = (self.chain.head().height(), previous.decide(&self.chain));
-                match startup.resume {
-                    Resume::Consensus => return Ok(ControlFlow::Continue(())),
+                match startup.action {
+                    StartupAction::StartConsensus => return Ok(ControlFlow::Continue(())),
                     ref step if *step == ordered => {}
                     step => {
                         ordered = step.clone();
                         self.order(step).await?;
                     }
                 }
-                let lost = startup.reached;
+                let lost = startup.highest_block_ever_held;
                 self.status
                     .send_modify(|status| status.regains = Some(lost.max(head.next())));
                 if lost > head && !std::mem::replace(&mut is_reported, true) {
@@ -347,9 +351,9 @@ impl Runner {
     }
 
     /// Has the worker take a step towards the lost blocks. It reports the new head, so nobody waits for its reply.
-    async fn order(&mut self, step: Resume) -> Result<(), EngineError> {
+    async fn order(&mut self, step: StartupAction) -> Result<(), EngineError> {
         match step {
-            Resume::Store { proof, bytes } => {
+            StartupAction::StoreBlock { proof, bytes } => {
                 let blocks = vec![SyncBlock {
                     records: Vec::new(),
                     block: bytes.into(),
@@ -361,7 +365,7 @@ impl Runner {
                 })
                 .await
             }
-            Resume::Activate(record) => {
+            StartupAction::ActivateRecord(record) => {
                 self.job(Job::Activate {
                     record: record.into(),
                     block: None,
@@ -369,7 +373,7 @@ impl Runner {
                 })
                 .await
             }
-            Resume::Consensus | Resume::Fetch => Ok(()),
+            StartupAction::StartConsensus | StartupAction::AwaitSync => Ok(()),
         }
     }
 
@@ -382,7 +386,7 @@ impl Runner {
                 .iter()
                 .try_for_each(|one| self.check_certified(one))?;
         }
-        self.witnesses = Witnesses::new(proofs);
+        self.witnesses = PendingFrontierProofs::new(proofs);
         Ok(())
     }
 
@@ -392,7 +396,7 @@ impl Runner {
             false => self
                 .chain
                 .recovery()
-                .with_view(|view| self.witnesses.verify(view)),
+                .with_view(|view| self.witnesses.take_verified(view)),
         }
     }
 
@@ -412,10 +416,11 @@ impl Runner {
             .as_ref()
             .and_then(|stored| stored.proof.as_ref()?.certificate());
 
-        if own.is_some_and(|own| Frontier::from(certificate).compare(&own.into()) == Gap::Fork)
-            && certificate
-                .verify(&self.chain.spec().chain, &self.chain.head().validators)
-                .is_ok()
+        if own.is_some_and(|own| {
+            Frontier::from(certificate).compare(&own.into()) == FrontierGap::Fork
+        }) && certificate
+            .verify(&self.chain.spec().chain, &self.chain.head().validators)
+            .is_ok()
         {
             return Err(self.conflict(ChainConflict::Certified { block, height }));
         }
@@ -450,13 +455,13 @@ impl Runner {
                 transactions,
                 gas,
             } => {
-                self.input(Input::Built {
+                self.input(Input::BlockBuilt {
                     height,
                     round,
                     block,
-                    bytes,
-                    transactions,
-                    gas,
+                    block_bytes: bytes,
+                    transaction_count: transactions,
+                    gas_used: gas,
                 })
                 .await
             }
@@ -466,7 +471,7 @@ impl Runner {
                 block,
                 verdict,
             } => {
-                self.input(Input::Checked {
+                self.input(Input::BlockChecked {
                     height,
                     round,
                     block,
@@ -486,8 +491,8 @@ impl Runner {
         );
         // Update the pending work first, then start the next height: otherwise it would start for
         // work that is done.
-        match self.validator.pending() {
-            Some(_) => self.notice(Notice::Head).await?,
+        match self.validator.newest_pending_record() {
+            Some(_) => self.notice(AgentEvent::HeadChanged).await?,
             None => self.check_work().await?,
         }
         let governs = self.validator.driver().epoch() != Some(head.validators.epoch());
@@ -503,7 +508,7 @@ impl Runner {
             // The start is read first: the worker may enter an epoch meanwhile, whose proofs must be verified before it begins.
             let (start, proven) = (next_start(&self.chain), self.verified_proofs());
             self.inputs(proven).await?;
-            self.input(Input::Begin(start)).await?;
+            self.input(Input::BeginHeight(start)).await?;
             self.tell_begin();
             self.review_lead();
             self.follow_heavy().await?;
@@ -540,7 +545,7 @@ impl Runner {
 
     /// Reports that the lead is passed on, if this node is about to stop.
     fn review_lead(&mut self) {
-        if !self.validator.driver().passes_lead_on() {
+        if !self.validator.driver().is_transferring_leadership() {
             drop(self.leaving.take());
         }
     }
@@ -577,12 +582,13 @@ impl Runner {
     async fn on_timers(&mut self) -> Result<(), EngineError> {
         while let Some(timer) = self.timers.pop_due(since(self.start)) {
             if timer.kind == TimerKind::NextBlock {
-                self.input(Input::Quiet(self.txpool.quiet())).await?;
+                self.input(Input::TimeSinceLastTransaction(self.txpool.quiet()))
+                    .await?;
             }
             self.input(Input::Timer(timer)).await?;
         }
         if self.validator.wakes_at() <= since(self.start) {
-            self.notice(Notice::Wake).await?;
+            self.notice(AgentEvent::Wake).await?;
         }
         if self.work {
             // The transactions may have left the pool without a block.
@@ -595,14 +601,14 @@ impl Runner {
     fn note_round(&self) {
         let (round, asks) = (
             self.validator.driver().round().unwrap_or_default(),
-            self.validator.driver().awaits_answers(),
+            self.validator.driver().awaits_amnesia_check(),
         );
         let unfit = self.unfit();
         let is_unfit = unfit.is_some();
-        let voting = self.validator.driver().votes() && !is_unfit;
+        let voting = self.validator.driver().is_voter() && !is_unfit;
         self.status.send_if_modified(|status| {
             if status.round != round {
-                let stretch_ms = self.validator.driver().stretch().as_millis();
+                let stretch_ms = self.validator.driver().extended_timeout().as_millis();
                 tracing::debug!(height = %self.height(), %round, stretch_ms, "a round begins");
             }
             // A new height begins at round 0. After one round of each member their turns repeat.
@@ -623,7 +629,7 @@ impl Runner {
                 .map(|lost| lost.up_to)
                 .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
             status.forgotten = lost.map(|(_, height)| Height(height.0.saturating_sub(1)));
-            status.stretch = self.validator.driver().stretch();
+            status.stretch = self.validator.driver().extended_timeout();
             moved
         });
         self.facts(|facts| facts.unfit = is_unfit);
@@ -653,7 +659,7 @@ impl Runner {
         if effects.is_empty() && voters.is_empty() {
             return Ok(());
         }
-        self.perform(in_one_turn(effects)).await?;
+        self.perform(order_as_one_turn(effects)).await?;
         for voter in &voters {
             self.note_vote_of(voter);
         }
@@ -693,13 +699,13 @@ impl Runner {
             }
             Inbound::Proofs(proofs) => {
                 self.take_proofs(proofs)?;
-                let mut inputs = self.witnesses.signed_by(&self.key);
+                let mut inputs = self.witnesses.votes_and_seal_of(&self.key);
                 inputs.extend(self.verified_proofs());
                 self.inputs(inputs).await
             }
             Inbound::Released => {
                 self.status.send_modify(|status| status.is_held = false);
-                self.input(Input::Hold(false)).await
+                self.input(Input::HeldAsOldCopy(false)).await
             }
             Inbound::Ordered { order, reply } => self.on_directive(*order, reply).await,
             Inbound::LockedWanted { block, reply } => {
@@ -713,15 +719,19 @@ impl Runner {
             } => self.on_record_gossip(from, &bytes, token).await,
             Inbound::Connected(peer) => {
                 tracing::debug!(%peer, "a peer connected that may lack a record");
-                self.notice(Notice::Connected).await
+                self.notice(AgentEvent::PeerConnected).await
             }
             Inbound::Disconnected(peer) => self.input(Input::Disconnected(peer)).await,
             Inbound::Approvals { record, approvals } => {
-                self.notice(Notice::Approved { record, approvals }).await
+                self.notice(AgentEvent::ApprovalsReceived {
+                    record_hash: record,
+                    approvals,
+                })
+                .await
             }
             Inbound::Leave { done } => {
                 self.leaving = Some(done);
-                self.input(Input::Leave).await?;
+                self.input(Input::PrepareToStop).await?;
                 self.review_lead();
                 Ok(())
             }
@@ -788,10 +798,10 @@ impl Runner {
             Admission::Ignore(_) | Admission::Reject(_) => {}
         }
         match admission {
-            Admission::Accept if self.relays.is_due(now, height, &message) => {
+            Admission::Accept if self.relays.should_relay(now, height, &message) => {
                 let driver = self.validator.driver();
                 let may_wait = self.network.is_short_and_direct(&token, bytes);
-                if driver.is_expected(&message)
+                if driver.is_vote_for_sole_proposal(&message)
                     || (may_wait && self.deferred.defer(driver, &message))
                 {
                     self.network.accept(token);
@@ -835,11 +845,14 @@ impl Runner {
             .base_fee_per_gas
             .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
         let has_other_work = is_fee_stale
-            || self.validator.offered(since(self.start)).is_some()
+            || self
+                .validator
+                .record_to_propose(since(self.start))
+                .is_some()
             || head.due.is_some();
         let only_heavy = pooled == PoolWork::OnlyHeavy && !has_other_work;
         if std::mem::replace(&mut self.only_heavy, only_heavy) != only_heavy {
-            self.input(Input::OnlyHeavy(only_heavy)).await?;
+            self.input(Input::HasOnlyHeavyWork(only_heavy)).await?;
         }
         let work = is_pending || has_other_work;
         if work == self.work {
@@ -848,7 +861,7 @@ impl Runner {
         self.work = work;
         self.status
             .send_modify(|status| status.work_since = work.then(Instant::now));
-        self.input(Input::Work(work)).await
+        self.input(Input::HasWork(work)).await
     }
 }
 

@@ -36,7 +36,7 @@ pub struct StatusFacts {
 impl StatusFacts {
     /// Returns the facts that hold until consensus starts. Peers may need them in order to decide the blocks that this node awaits.
     pub fn of(previous: &PreviousRun, chain: &Chain) -> Self {
-        let votes = highest_votes(&previous.evidence.records).into_iter();
+        let votes = highest_votes(&previous.evidence.log_records).into_iter();
         Self {
             votes: votes.map(|(key, vote)| (key, encode_vote(&vote))).collect(),
             arrivals: Arrivals::default(),

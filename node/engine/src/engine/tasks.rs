@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use alloy_primitives::Bytes;
 use axolotl_chain::Activated;
 use axolotl_common::{EpochRecord, Hash, PublicKey, SignedRecord, recovery::Ballot};
-use axolotl_consensus::agent::{Activation, DirectiveError, Notice};
+use axolotl_consensus::agent::{ActivationOutcome, AgentEvent, DirectiveError};
 use axolotl_network::Network;
 use tokio::sync::{mpsc, oneshot};
 
@@ -21,11 +21,14 @@ const MAX_ASKED: usize = 16;
 pub(super) async fn within(
     time: Duration,
     task: u64,
-    work: impl Future<Output = Result<Notice, DirectiveError>>,
-) -> Notice {
+    work: impl Future<Output = Result<AgentEvent, DirectiveError>>,
+) -> AgentEvent {
     let done = tokio::time::timeout(time, work).await;
-    done.unwrap_or(Err(DirectiveError::Late))
-        .unwrap_or_else(|why| Notice::Failed { task, why })
+    done.unwrap_or(Err(DirectiveError::TimedOut))
+        .unwrap_or_else(|why| AgentEvent::TaskFailed {
+            task_id: task,
+            error: why,
+        })
 }
 
 /// Stages a draft.
@@ -34,7 +37,7 @@ pub(super) async fn stage(
     task: u64,
     (ballot, draft): (Ballot, Arc<EpochRecord>),
     block: Option<Bytes>,
-) -> Result<Notice, DirectiveError> {
+) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
     let job = Job::Stage {
         ballot,
@@ -43,7 +46,10 @@ pub(super) async fn stage(
         reply,
     };
     let outcome = ask(&jobs, job, answer).await?;
-    Ok(Notice::Staged { task, outcome })
+    Ok(AgentEvent::StagingFinished {
+        task_id: task,
+        outcome,
+    })
 }
 
 /// Puts a record into force.
@@ -52,7 +58,7 @@ pub(super) async fn activate(
     task: u64,
     record: Arc<SignedRecord>,
     block: Option<Bytes>,
-) -> Result<Notice, DirectiveError> {
+) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
     let job = Job::Activate {
         record,
@@ -61,10 +67,13 @@ pub(super) async fn activate(
     };
     let outcome = ask(&jobs, job, answer).await?;
     let outcome = outcome.map(|activated| match activated {
-        Activated::Now { .. } => Activation::Now,
-        Activated::Before => Activation::Before,
+        Activated::Now { .. } => ActivationOutcome::NewlyInForce,
+        Activated::Before => ActivationOutcome::AlreadyInForce,
     });
-    Ok(Notice::Activated { task, outcome })
+    Ok(AgentEvent::ActivationFinished {
+        task_id: task,
+        outcome,
+    })
 }
 
 async fn ask<T>(
@@ -83,7 +92,7 @@ pub(super) async fn fetch(
     task: u64,
     block: Hash,
     holders: Vec<PublicKey>,
-) -> Result<Notice, DirectiveError> {
+) -> Result<AgentEvent, DirectiveError> {
     let connected = network.connected();
     let (first, then): (Vec<PublicKey>, Vec<PublicKey>) = connected
         .into_iter()
@@ -94,7 +103,10 @@ pub(super) async fn fetch(
         match network.request_locked(peer, block).await {
             Ok(Some(bytes)) if is_block(&bytes, block) => {
                 let block = bytes.into();
-                return Ok(Notice::Fetched { task, block });
+                return Ok(AgentEvent::BlockFetched {
+                    task_id: task,
+                    block,
+                });
             }
             Ok(Some(_)) => {
                 tracing::warn!(%peer, %block, "a peer sent a different block than requested");
@@ -104,7 +116,10 @@ pub(super) async fn fetch(
             Err(error) => tracing::debug!(%peer, %block, %error, "a peer gave no block"),
         }
     }
-    Err(DirectiveError::BlockMissing { block, asked })
+    Err(DirectiveError::BlockMissing {
+        block,
+        peers_asked: asked,
+    })
 }
 
 fn is_block(bytes: &[u8], hash: Hash) -> bool {

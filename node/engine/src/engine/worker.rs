@@ -20,10 +20,10 @@ use alloy_primitives::{Address, B256, keccak256};
 use axolotl_chain::{Activated, Chain, Execution, Head, StateCopy};
 use axolotl_common::{
     ChainParams, CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
-    recovery::{Ballot, Misplaced},
+    recovery::{Ballot, RecordRejection},
 };
 use axolotl_consensus::{
-    Verdict,
+    ExecutionVerdict,
     timestamps::{self, CLOCK_AHEAD_MAX_S},
 };
 use axolotl_ledger::{
@@ -138,7 +138,7 @@ pub(super) enum Job {
         /// The encoded block that it adopts, if the caller has it; else the staged one is used.
         block: Option<Bytes>,
         /// The result. The new head is reported before, as [`Done::Head`].
-        reply: oneshot::Sender<Result<Activated, Misplaced>>,
+        reply: oneshot::Sender<Result<Activated, RecordRejection>>,
     },
     /// Keep a draft with the block that it adopts.
     Stage {
@@ -149,7 +149,7 @@ pub(super) enum Job {
         /// The encoded block that it adopts, if the chain does not hold it.
         block: Option<Bytes>,
         /// Whether it is staged, durably.
-        reply: oneshot::Sender<Result<(), Misplaced>>,
+        reply: oneshot::Sender<Result<(), RecordRejection>>,
     },
 }
 
@@ -199,7 +199,7 @@ pub(super) enum Done {
         /// Its hash.
         block: Hash,
         /// The verdict.
-        verdict: Verdict,
+        verdict: ExecutionVerdict,
     },
     /// The head moved, or another epoch governs the next block; `decided` is set when this process
     /// decided the block by votes (else it came by sync or a record).
@@ -365,7 +365,7 @@ impl Worker {
         }
         self.rebase();
         let began = Instant::now();
-        let timestamp = timestamps::proposed(unix_now_s(), self.chain.tip().header.timestamp);
+        let timestamp = timestamps::for_new_block(unix_now_s(), self.chain.tip().header.timestamp);
         // Neither a change of validators nor a handover waits for a heavy transaction.
         let allows_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
@@ -420,7 +420,7 @@ impl Worker {
         control: &Control,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let limit = BuildLimit::new(control, budget, self.root_cost);
-        let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
+        let most = axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
         let pool = self.txpool.best(base_fee_above(&self.chain));
         let peers = self.chain.tip().validators.len() - 1;
         let send_preview = |preview: &Block, keys| {
@@ -524,21 +524,21 @@ impl Worker {
             match self.execute(bytes, limit) {
                 Ok(executed) if executed.hash.0 != block.0 => {
                     tracing::warn!(%height, %block, found = %executed.hash, "a proposed block does not match its hash");
-                    Verdict::Invalid
+                    ExecutionVerdict::Invalid
                 }
                 Ok(executed) => {
                     let verdict = self.verdict_on(&executed, limit);
-                    if verdict == Verdict::Valid {
+                    if verdict == ExecutionVerdict::Valid {
                         self.keep(executed, began, false);
                     }
                     verdict
                 }
                 Err(ExecutionRefusal::State(error)) => return Err(error.into()),
                 Err(ExecutionRefusal::UnknownFork(why)) => return Err(why.into()),
-                Err(ExecutionRefusal::NotYet) => Verdict::NotYet,
+                Err(ExecutionRefusal::NotYet) => ExecutionVerdict::NotYet,
                 Err(reason) => {
                     tracing::warn!(%height, %block, %reason, "a proposed block is invalid");
-                    Verdict::Invalid
+                    ExecutionVerdict::Invalid
                 }
             }
         };
@@ -553,12 +553,12 @@ impl Worker {
 
     /// Withholds the prevote from a valid block that may not fit into the block log. A block with a quorum passes: the estimate has a
     /// margin, and validators may have locked the block under release 0.1.
-    fn verdict_on(&self, executed: &ExecutedBlock, limit: &CheckLimit) -> Verdict {
+    fn verdict_on(&self, executed: &ExecutedBlock, limit: &CheckLimit) -> ExecutionVerdict {
         if limit.is_limited() && !executed.is_storable(self.chain.spec()) {
             tracing::warn!(block = %executed.hash, "a proposed block has too many logs to be stored; not voting for it");
-            return Verdict::NotYet;
+            return ExecutionVerdict::NotYet;
         }
-        Verdict::Valid
+        ExecutionVerdict::Valid
     }
 
     fn keep(&mut self, executed: ExecutedBlock, began: Instant, is_own: bool) {

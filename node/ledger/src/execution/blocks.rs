@@ -80,7 +80,7 @@ pub fn build_block(
     let mut run = Run::start(spec, (&header, rules), state, limit)?;
     let mut transactions = Vec::new();
     run.reserved = Some(BTreeSet::default());
-    run.receipts_room = spec.block_limits().receipts_room();
+    run.receipts_room = spec.block_limits().max_receipt_bytes();
     while run.gas_left() >= MIN_TRANSACTION_GAS {
         let Some(tx) = txs.next() else { break };
         let size = tx.encoded_len();

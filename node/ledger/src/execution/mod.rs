@@ -127,7 +127,7 @@ impl ExecutedBlock {
             .receipts
             .iter()
             .map(|receipt| stored_bytes(&receipt.logs));
-        let room = spec.block_limits().receipts_room();
+        let room = spec.block_limits().max_receipt_bytes();
         room.is_none_or(|room| sizes.sum::<u64>() <= room)
     }
 

@@ -5,7 +5,10 @@ use axolotl_common::{
     Epoch, Height, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
     owners::check_consent,
-    recovery::{DraftError, RestartFault, check_acknowledgements, check_restart, check_witnesses},
+    recovery::{
+        DraftError, RestartFault, check_acknowledgements, check_governing_acknowledgements,
+        check_restart,
+    },
 };
 
 use crate::{
@@ -98,7 +101,7 @@ fn check_authority(
     due: &DueRecord<'_>,
     signed: &SignedRecord,
 ) -> Result<(), RequestFault> {
-    if spec.authorities.first.is_none() {
+    if spec.authorities.genesis_key.is_none() {
         return Err(RequestFault::FixedMembership);
     }
     let mut sets = [due.succeeded].into_iter().chain(due.adopting);
@@ -148,7 +151,7 @@ fn check_due(
         _ => check_acknowledgements(&spec.chain, &signed, due.succeeded)?,
     }
     if let Some(governing) = due.adopting {
-        check_witnesses(&spec.chain, &signed, governing)?;
+        check_governing_acknowledgements(&spec.chain, &signed, governing)?;
     }
     // Nodes serve the record from this block, so it must keep the owners' consent. If the adopted block began the succeeded epoch,
     // that consent is of the epoch before, which is not at hand here.
@@ -163,7 +166,7 @@ fn check_due(
         && locks.all(|lock| lock.carries != Some(epoch))
         && !spec
             .authorities
-            .consent_to(&spec.chain, &signed, due.succeeded)
+            .has_data_loss_consent(&spec.chain, &signed, due.succeeded)
     {
         return Err(RequestFault::LossNotAccepted(epoch));
     }

@@ -87,15 +87,15 @@ impl Schedules {
         let height = Height(height);
         Ok(match &signed.record.kind {
             &RecordKind::Fork(change) => {
-                let above = self
-                    .forks
-                    .with(change, height, Fork::of_genesis(&spec.genesis))?;
+                let above =
+                    self.forks
+                        .with_change(change, height, Fork::of_genesis(&spec.genesis))?;
                 vec![SystemWrite::schedule(vec![forks::to_slot(&above)])]
             }
             RecordKind::Params(change) => {
-                let above = self
-                    .params
-                    .with(change, height, &FixedParams::from(&spec.genesis))?;
+                let above =
+                    self.params
+                        .with_change(change, height, &FixedParams::from(&spec.genesis))?;
                 let values = change.request().map(|request| &request.values);
                 // Owners have approved any parameter record that is valid.
                 let is_approved = values.is_some_and(|values| values.administrators.is_some())
@@ -109,7 +109,7 @@ impl Schedules {
                     }
                 }
                 let contract = values
-                    .and_then(ParamsUpdate::roles)
+                    .and_then(ParamsUpdate::administrator_changes)
                     .map(|roles| SystemWrite::roles(&roles, is_approved));
                 let schedule = SystemWrite::schedule(params::to_slots(&above).collect());
                 [schedule].into_iter().chain(contract).collect()
@@ -121,9 +121,11 @@ impl Schedules {
 
 fn has_offline_approval(spec: &ChainSpec, signed: &SignedRecord) -> bool {
     let hash = signed.record.hash(&spec.chain);
-    spec.authorities
-        .approve(&spec.chain, &Decision::Record { hash }, &signed.approvals)
-        == Some(true)
+    spec.authorities.offline_keys_approve(
+        &spec.chain,
+        &Decision::Record { hash },
+        &signed.approvals,
+    ) == Some(true)
 }
 
 /// What a block writes, after its last transaction, to an account that nobody has the key of.

@@ -3,7 +3,7 @@
 
 use std::{fmt, mem};
 
-use axolotl_common::{genesis::chain_config, limits::SlowBlocks};
+use axolotl_common::{genesis::chain_config, limits::SlowBlocksWarning};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -95,7 +95,7 @@ pub enum Issue {
         now: u64,
     },
     /// A full block may not fit into a round.
-    Slow(SlowBlocks),
+    Slow(SlowBlocksWarning),
 }
 
 impl Issue {

@@ -93,7 +93,11 @@ impl TestChain {
     pub fn of(document: Value) -> Self {
         let document = GenesisDocument::from_value(document).unwrap();
         let chain = document.chain();
-        let validators = ValidatorSet::new(&chain, &document.epoch(), document.axolotl().quorum);
+        let validators = ValidatorSet::new(
+            &chain,
+            &document.first_epoch_record(),
+            document.axolotl().quorum,
+        );
         let (spec, diff) = ChainSpec::of_existing_chain(document).unwrap();
         let state = MemoryState::from_diff(&diff);
         Self {

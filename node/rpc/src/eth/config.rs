@@ -57,7 +57,7 @@ pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let is_to_come = now < Rules::Osaka && rpc.chain().spec().osaka_time.is_some();
     let next = is_to_come.then(|| fork(rpc, Rules::Osaka));
     let params = rpc.chain().params().map_err(RpcError::internal)?;
-    let params = params.seen_from(rpc.chain().head().height().next());
+    let params = params.as_of(rpc.chain().head().height().next());
     let first = ParamsSchedule::from(rpc.chain().spec().genesis_params());
     rpc.json(&Config {
         forks: EthConfig {
@@ -116,7 +116,7 @@ pub(crate) fn capabilities(rpc: &RpcCall) -> Answer {
     };
     // The genesis is always there, so a log that starts right above it is complete.
     let blocks = since(match rpc.chain().oldest_block() {
-        oldest if origin.holds_all(oldest) => origin.height(),
+        oldest if origin.is_history_complete(oldest) => origin.height(),
         oldest => oldest,
     });
     let state = since(rpc.chain().oldest_state());

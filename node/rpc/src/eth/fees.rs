@@ -150,7 +150,7 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
 /// Returns the height from which on the node holds every block. After a restore or a state sync, that is close to the head.
 fn lowest_held(rpc: &Rpc) -> u64 {
     let oldest = rpc.chain().oldest_block();
-    match rpc.chain().origin().holds_all(oldest) {
+    match rpc.chain().origin().is_history_complete(oldest) {
         true => rpc.origin_height(),
         false => oldest.0,
     }

@@ -260,7 +260,7 @@ fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
     // The genesis block has no logs.
     let from = from.max(origin.first_block().0);
     let Height(oldest) = rpc.chain().oldest_block();
-    if from > to || from > oldest || origin.holds_all(Height(oldest)) {
+    if from > to || from > oldest || origin.is_history_complete(Height(oldest)) {
         return Ok(());
     }
     // A single one may be there: blocks that change the validators stay.

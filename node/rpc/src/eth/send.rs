@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
-use axolotl_common::limits::BURST;
+use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
@@ -36,7 +36,7 @@ const GROUPED_BYTES_MAX: usize = 1_024;
 /// The same as parameters: in hexadecimal, with room for punctuation and blanks.
 const GROUPED_PARAMS_BYTES_MAX: usize = 2 * GROUPED_BYTES_MAX + 64;
 
-/// Longest wait for admission behind more than a [`BURST`]. Addresses take turns, so only a client that floods waits this long.
+/// Longest wait for admission behind more than a [`BURST_TRANSACTIONS`]. Addresses take turns, so only a client that floods waits this long.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The queue of transactions that wait to be admitted.
@@ -44,7 +44,7 @@ pub(crate) type Admissions = Groups<Submission, Result<B256, RpcError>>;
 
 /// Returns the permits of the transactions that may wait longer than [`ADMISSION_TIMEOUT`].
 pub(crate) fn burst_permits() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(BURST))
+    Arc::new(Semaphore::new(BURST_TRANSACTIONS))
 }
 
 /// A transaction that a client sent.

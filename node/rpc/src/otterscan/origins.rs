@@ -55,7 +55,7 @@ fn since(
 ) -> Result<Since, RpcError> {
     let chain = rpc.chain();
     let mut oldest = chain.oldest_state().0;
-    if !chain.origin().holds_all(chain.oldest_block()) {
+    if !chain.origin().is_history_complete(chain.oldest_block()) {
         oldest = oldest.max(chain.oldest_block().0);
     }
     let mut open = oldest..head;

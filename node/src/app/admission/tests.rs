@@ -112,10 +112,15 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
         QuorumRule::Byzantine,
     );
     let drafted = [drafted];
-    let barred = registered
-        .barred
-        .iter()
-        .filter(|key| is_barred(key, &validators, &Sets::new(), &drafted, &registered));
+    let barred = registered.barred.iter().filter(|key| {
+        is_barred(
+            key,
+            &validators,
+            &ValidatorSets::new(),
+            &drafted,
+            &registered,
+        )
+    });
     assert!(barred.eq([&other.public_key]));
 }
 

@@ -229,8 +229,8 @@ async fn start_behind(others: &str) -> (Fake, RegistryClient, tempfile::TempDir)
 
 fn context() -> DirectiveContext {
     let authorities = Authorities {
-        first: Some(authority().public()),
-        offline: None,
+        genesis_key: Some(authority().public()),
+        offline_keys: None,
     };
     let chain = ChainRef {
         id: ChainId(7777),

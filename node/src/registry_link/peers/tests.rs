@@ -41,8 +41,8 @@ impl Directory {
 
     fn origin(&self) -> DirectiveContext {
         let authorities = Authorities {
-            first: Some(authority().public()),
-            offline: None,
+            genesis_key: Some(authority().public()),
+            offline_keys: None,
         };
         let chain = ChainRef {
             id: ChainId(CHAIN),

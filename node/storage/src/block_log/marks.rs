@@ -63,7 +63,7 @@ impl Marks {
         let first = Stored::read(&paths[0], top)?;
         let copy = Stored::read(&paths[1], top)?;
 
-        let without_receipts = first.without_receipts.with(&copy.without_receipts);
+        let without_receipts = first.without_receipts.union(&copy.without_receipts);
         let merged = Stored {
             unverified_below: first.unverified_below.max(copy.unverified_below),
             without_receipts: without_receipts.coarsened(MAX_RANGES),
@@ -117,7 +117,7 @@ impl Marks {
     /// When the file cannot be written.
     pub fn note_without_receipts(&self, blocks: &BlockRanges) -> Result<(), FileError> {
         self.change(|stored| {
-            stored.without_receipts = stored.without_receipts.with(blocks).coarsened(MAX_RANGES);
+            stored.without_receipts = stored.without_receipts.union(blocks).coarsened(MAX_RANGES);
         })
     }
 

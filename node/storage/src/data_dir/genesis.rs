@@ -14,7 +14,7 @@ use alloy_primitives::B256;
 use axolotl_common::{
     Hash,
     genesis::{GenesisDocument, GenesisExcerpt},
-    text_hash::Beginning,
+    text_hash::HashedPrefix,
 };
 use axolotl_files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic};
 use crc32c::Crc32cReader;
@@ -48,7 +48,7 @@ struct StoredHead {
     funds: Funds,
     /// The text up to the end of the accounts; earlier releases did not keep it.
     #[serde(default)]
-    accounts: Option<Beginning>,
+    accounts: Option<HashedPrefix>,
     /// The document in the directory when it was read.
     own: Stamp,
     /// The file that it was copied from, or that was found to be the same.

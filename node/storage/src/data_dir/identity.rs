@@ -31,7 +31,7 @@ pub(super) fn read_identity(
     let text = read_line(&path)?.map(Zeroizing::new);
     let text = text.ok_or_else(|| damaged(dir, KEY_FILE, "it is missing".into()))?;
     let key = key_file::read(&text, password).map_err(|fault| match fault {
-        KeyFileFault::NoKey => damaged(dir, KEY_FILE, fault.to_string()),
+        KeyFileFault::Malformed => damaged(dir, KEY_FILE, fault.to_string()),
         KeyFileFault::NeedsPassword | KeyFileFault::Decrypt(_) => DataDirError::Key {
             path: path.clone(),
             fault,

@@ -5,7 +5,7 @@
 
 use axolotl_common::{
     Hash,
-    text_hash::{Beginning, TextHasher},
+    text_hash::{HashedPrefix, TextHasher},
 };
 use axolotl_files::FileError;
 use axolotl_ledger::FieldFault;
@@ -71,10 +71,10 @@ fn member(name: &str, value: &Value) -> String {
 pub(super) fn hash(
     mut fields: Map<String, Value>,
     mut texts: Option<Sorter>,
-) -> Result<(Value, Beginning, Hash), GenesisFileFault> {
+) -> Result<(Value, HashedPrefix, Hash), GenesisFileFault> {
     let mut nowhere = |_: &[u8]| Ok(());
     let mut text = Text::new(&mut nowhere);
-    let mut accounts = text.hasher.beginning();
+    let mut accounts = text.hasher.hashed_prefix();
     text.add(b"{")?;
     let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(field, _)| *field);
@@ -88,7 +88,7 @@ pub(super) fn hash(
             add_all(texts, &mut text)?;
         }
         text.add(b"}")?;
-        accounts = text.hasher.beginning();
+        accounts = text.hasher.hashed_prefix();
     }
     text.add(b"}")?;
     fields.remove("alloc");
@@ -96,12 +96,15 @@ pub(super) fn hash(
 }
 
 /// Writes the text of a document up to the end of its accounts, which come first, and returns it as a beginning.
-pub(super) fn write_accounts(texts: Sorter, out: Sink<'_>) -> Result<Beginning, GenesisFileFault> {
+pub(super) fn write_accounts(
+    texts: Sorter,
+    out: Sink<'_>,
+) -> Result<HashedPrefix, GenesisFileFault> {
     let mut text = Text::new(out);
     text.add(br#"{"alloc":{"#)?;
     add_all(texts, &mut text)?;
     text.add(b"}")?;
-    Ok(text.hasher.beginning())
+    Ok(text.hasher.hashed_prefix())
 }
 
 /// Adds the accounts in the order of their names.

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use alloy_primitives::Address;
-use axolotl_common::limits::BURST;
+use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_ledger::Tx;
 
 use super::Pool;
@@ -58,7 +58,7 @@ impl Pool {
             .min(self.throughput.places.unwrap_or(usize::MAX));
         Room {
             places,
-            shared_from: (places / 2).max(BURST).min(self.places / 2),
+            shared_from: (places / 2).max(BURST_TRANSACTIONS).min(self.places / 2),
             executable: self.executable,
             queued: self.len() - self.executable,
             senders: self.senders.len(),

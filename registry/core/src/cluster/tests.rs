@@ -103,7 +103,9 @@ pub(crate) fn state_owned_by(owners: &[Founder], origin: u64, n: u8, timing: &Ti
     let mut genesis = dev_genesis(&axolotl, 1);
     genesis["number"] = origin.into();
     let document = GenesisDocument::from_value(genesis).unwrap();
-    let record = document.epoch().sign(&document.chain(), &key(99));
+    let record = document
+        .first_epoch_record()
+        .sign(&document.chain(), &key(99));
     let mut state =
         Cluster::restored(Stored::default(), &Rules::for_validators(n.into()), 0).unwrap();
     state

@@ -1,7 +1,9 @@
 //! The exchange with an external signer of the authority: see
 //! [`AuthoritySigner::Outside`](crate::AuthoritySigner::Outside).
 
-use axolotl_common::{Epoch, PublicKey, Signature, registry_api::Notice, short_form::Form};
+use axolotl_common::{
+    Epoch, PublicKey, Signature, registry_api::Notice, short_form::SignatureForm,
+};
 
 use super::Core;
 use crate::{
@@ -48,7 +50,7 @@ impl SigningInputs<'_> {
     }
 
     /// Returns the form in which directives to a node are signed now.
-    pub fn directive_form(&self, to: &PublicKey) -> Form {
+    pub fn directive_form(&self, to: &PublicKey) -> SignatureForm {
         signatures::directive_form(&self.core.cluster.kernel, &self.core.settings, to)
     }
 

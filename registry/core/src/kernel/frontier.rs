@@ -20,7 +20,7 @@ use crate::{
 pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     let chain = state.membership.chain()?;
     let archived = state.archives.ahead_of(chain).and_then(|end| end.frontier);
-    archived.or_else(|| Some(Frontier::from(state.certified()?).on(chain.timeline())))
+    archived.or_else(|| Some(Frontier::from(state.certified()?).with_timeline(chain.timeline())))
 }
 
 /// Returns the proofs for a node whose next block is governed by `epoch`, besides the [highest certificate](State::certified).
@@ -47,7 +47,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         proofs
             .certificates
             .extend(state.certificates.of(set.epoch()).cloned());
-        if successor.record.kind.stands_alone() && record_bytes < MAX_RECORD_BYTES {
+        if successor.record.kind.takes_effect_between_blocks() && record_bytes < MAX_RECORD_BYTES {
             record_bytes += successor.size();
             proofs.records.push(successor.clone());
         }

@@ -2,9 +2,9 @@
 
 use axolotl_common::{
     PublicKey,
-    recovery::recovery_message_bytes,
+    recovery::max_recovery_message_bytes,
     registry_api::{Directive, SignedDirective},
-    short_form::{Form, SHORT_FORM_VERSION},
+    short_form::{SHORT_FORM_VERSION, SignatureForm},
 };
 
 use super::{
@@ -15,9 +15,13 @@ use super::{
 ///
 /// A signer that refuses a long list of peers blocks the directives behind it. So the form is short as soon as anything shows that
 /// the chain has it or is about to: otherwise neither the adopting record could be sent, nor a new store learn of it.
-pub(crate) fn directive_form(state: &KernelState, settings: &CoreSettings, to: &PublicKey) -> Form {
+pub(crate) fn directive_form(
+    state: &KernelState,
+    settings: &CoreSettings,
+    to: &PublicKey,
+) -> SignatureForm {
     let Some(node) = state.nodes.by_key(to) else {
-        return Form::Long;
+        return SignatureForm::Long;
     };
     let reported = node
         .live
@@ -26,12 +30,12 @@ pub(crate) fn directive_form(state: &KernelState, settings: &CoreSettings, to: &
         .and_then(|(_, beat)| beat.params.as_ref());
     let has_or_gets = |chain: &TrackedChain| {
         let pending = chain.pending.as_ref();
-        chain.signs_short() || pending.is_some_and(|signed| signed.record.adopts_short_form())
+        chain.signs_short() || pending.is_some_and(|signed| signed.record.enables_short_form())
     };
     let chain = state.membership.chain();
     let is_due = chain.map_or_else(|| settings.founds_short(), has_or_gets)
         || reported.is_some_and(|params| params.newest().short_signatures);
-    Form::short_if(is_due && node.record.versions.params >= SHORT_FORM_VERSION)
+    SignatureForm::short_if(is_due && node.record.versions.params >= SHORT_FORM_VERSION)
 }
 
 /// Returns the size of the longest message that healing may need signed; `None` if every message is short.
@@ -42,5 +46,5 @@ pub(crate) fn longest_message(state: &KernelState) -> Option<usize> {
         peers: discovery::peers(state),
     };
     let list = SignedDirective::unsigned(0, PublicKey([0; 32]), 0, peers);
-    Some(recovery_message_bytes(validators).max(list.sign_bytes().len()))
+    Some(max_recovery_message_bytes(validators).max(list.sign_bytes().len()))
 }

@@ -209,10 +209,12 @@ impl KernelState {
         let knows_rules = |chain: &TrackedChain| {
             chain.newest_fork() <= versions.fork
                 && self.params_version(chain) <= versions.params
-                && chain.ownerships().all(|owned| versions.follows(owned))
+                && chain
+                    .ownerships()
+                    .all(|owned| versions.supports_ownership(owned))
         };
         self.membership.chain().is_none_or(knows_rules)
-            && nodes.all(|node| node.record.versions.speaks_with(versions))
+            && nodes.all(|node| node.record.versions.shares_protocol_with(versions))
     }
 
     /// Whether the node that an instance runs votes in the epoch in force, or will by a record that is signed.

@@ -44,7 +44,7 @@ impl Endorsements {
         node: &Member,
     ) -> Option<&'a Owner> {
         let endorsement = self.endorsed.get(&node.public_key)?;
-        let owner = ownership.owner_with(&endorsement.owner)?;
+        let owner = ownership.owner_with_key(&endorsement.owner)?;
         let is_valid =
             endorsement.volume == node.volume_id && !self.is_revoked(owner, &node.public_key);
         is_valid.then_some(owner)
@@ -65,7 +65,7 @@ impl Endorsements {
         old: &ValidatorSet,
         members: &[Member],
     ) -> Option<Box<Ownership>> {
-        let mut next = old.ownership()?.continued();
+        let mut next = old.ownership()?.for_next_epoch();
         for owner in &mut next.owners {
             let unrecorded: Vec<Revocation> = self.unrecorded(owner).copied().collect();
             owner.revoked.extend(unrecorded);

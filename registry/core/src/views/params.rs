@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Height, ParamsChange,
-    owners::deciders,
+    owners::deciding_owners,
     params::FixedParams,
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
@@ -11,24 +11,24 @@ use crate::kernel::{membership::chain::TrackedChain, state::KernelState};
 
 /// Returns the parameters as they stand for the block above `head`.
 pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) -> ParamsStatus {
-    let schedule = state.params(chain).seen_from(head.next());
+    let schedule = state.params(chain).as_of(head.next());
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
         let delay = chain.document.axolotl().change_delay();
-        let needs_owners = deciders(&chain.validators, record).is_some();
+        let needs_owners = deciding_owners(&chain.validators, record).is_some();
         PendingParams {
             epoch: record.number,
             record: record.hash(&chain.document.chain()),
             needs_owners,
             needs_approval: needs_owners
-                || (change.needs_approval() && chain.authorities().offline.is_some()),
+                || (change.needs_approval() && chain.authorities().offline_keys.is_some()),
             delay_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
         }
     });
     let last = match &pending {
-        Some(pending) => schedule.after(&pending.change, head),
+        Some(pending) => schedule.with_change_unchecked(&pending.change, head),
         None => schedule,
     };
     let warnings = FixedParams::from(&chain.document).warnings(&last.newest());

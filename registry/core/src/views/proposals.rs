@@ -2,8 +2,8 @@
 
 use axolotl_common::{
     Decision, Hash,
-    owners::deciders,
-    proposal::{Motion, approvers},
+    owners::deciding_owners,
+    proposal::{ProposedChange, approvers},
     registry_api::{NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
 };
 
@@ -29,7 +29,7 @@ pub(super) fn shown(state: &KernelState, now: Now) -> Vec<ProposalStatus> {
         return Vec::new();
     };
     let own = chain.proposals().filter(|proposal| {
-        *proposal.motion != Motion::WITHDRAWAL && proposal.fate != ProposalOutcome::Reissued
+        *proposal.motion != ProposedChange::WITHDRAWAL && proposal.fate != ProposalOutcome::Reissued
     });
     own.take(SHOWN)
         .map(|proposal| status(state, chain, &proposal, now))
@@ -94,7 +94,7 @@ fn status(
         state: stage,
         approved_by: approvers(
             &reference,
-            chain.authorities().offline.as_ref(),
+            chain.authorities().offline_keys.as_ref(),
             proposal.old,
             proposal.signed,
         ),
@@ -109,9 +109,9 @@ fn progress(
     objection: Option<&Notice>,
 ) -> ProposalState {
     let owners_decide =
-        open.old.ownership().is_some() && deciders(open.old, &open.signed.record).is_some();
+        open.old.ownership().is_some() && deciding_owners(open.old, &open.signed.record).is_some();
     let offline = || {
-        chain.authorities().approve(
+        chain.authorities().offline_keys_approve(
             &chain.document.chain(),
             &Decision::Record { hash },
             &open.signed.approvals,

@@ -313,9 +313,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
         forks: cluster.kernel.membership.chain().map(|chain| {
             let next = cluster.kernel.head(now).next();
-            chain
-                .forks
-                .seen_from(next, Fork::of_genesis(&chain.document))
+            chain.forks.as_of(next, Fork::of_genesis(&chain.document))
         }),
         params: (cluster.kernel.membership.chain())
             .map(|chain| Box::new(params(&cluster.kernel, chain, cluster.kernel.head(now)))),

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::genesis::{
-    DEV_CHAIN_ID, Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
+    DEV_CHAIN_ID, GenesisDifference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
     MAX_TEMPLATE_BYTES, Timing,
 };
 use axolotl_files::{copy_text, remove_if_there};
@@ -171,7 +171,7 @@ impl GenesisConfig {
         let is_development = chain.chain().id.0 == DEV_CHAIN_ID;
         let summary = |file: &TemplateFile| {
             let found = file.differences(chain);
-            (!found.is_empty()).then(|| Difference::summary(&found))
+            (!found.is_empty()).then(|| GenesisDifference::summary(&found))
         };
         let (path, differences) = match &self.source {
             Source::Development(_) => return Ok(None),

@@ -54,7 +54,7 @@ fn appointment(seed: u8, generation: u64) -> Appointment {
 fn formed() -> (TempDir, Store) {
     let (dir, document) = (tempfile::tempdir().unwrap(), document());
     let mut store = Store::open(&dir.path().join("store")).unwrap();
-    let signature = key(FIRST).sign(&document.epoch().sign_bytes(&document.chain()));
+    let signature = key(FIRST).sign(&document.first_epoch_record().sign_bytes(&document.chain()));
     let start = Stored::default().next_start(StartId([1; 16]), 5);
     store
         .set_lease(BallotState::default().next(start.start()))
@@ -70,7 +70,7 @@ fn formed() -> (TempDir, Store) {
         Write::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
             hash: None,
-            record: document.epoch().with_signature(signature),
+            record: document.first_epoch_record().with_signature(signature),
         })),
     ] {
         store.write(&write).unwrap();

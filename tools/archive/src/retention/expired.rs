@@ -61,7 +61,7 @@ impl Expired {
             let replacement = earlier.filter(leads_here);
             bases.extend(replacement.map(|_| base.clone()));
             let (start, top) = (replacement.unwrap_or(base), top.max(base.height()));
-            executed = executed.with(&BlockRanges::of(start.height().next(), top));
+            executed = executed.union(&BlockRanges::of(start.height().next(), top));
             earlier = Some(start).filter(|start| is_own(start) && top > start.height());
         }
 
@@ -73,14 +73,17 @@ impl Expired {
                 .filter(|route| route.end() == height)
             {
                 bases.retain(|base| *base != route.base);
-                executed = executed.with(&BlockRanges::of(route.base.height().next(), height));
+                executed = executed.union(&BlockRanges::of(route.base.height().next(), height));
             }
         }
 
         let below_kept = BlockRanges::of(Height(0), kept[0].base.height());
         Self {
             bases,
-            blocks: staying.held().within(&below_kept).without(&executed),
+            blocks: staying
+                .held_blocks()
+                .intersection(&below_kept)
+                .without(&executed),
         }
     }
 

@@ -469,7 +469,7 @@ impl World {
         if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.blocks.is_empty() {
             expired.blocks = expired
                 .blocks
-                .with(&BlockRanges::of(Height(floor), Height(floor + 5)));
+                .union(&BlockRanges::of(Height(floor), Height(floor + 5)));
         }
         expired
     }

@@ -10,7 +10,8 @@ use axolotl_common::{
         DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, MAX_IDLE_INTERVAL_MS, Timing, chain_config,
     },
     limits::{
-        BlockLimits, CODE_BYTES, DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, TRANSACTION_BYTES,
+        BlockLimits, DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, MAX_CODE_BYTES_RANGE,
+        MAX_TRANSACTION_BYTES_RANGE,
     },
 };
 use axolotl_ledger::is_restriction;
@@ -296,11 +297,11 @@ impl Translator {
             "maxcodesize",
             "contractsizelimit",
         ];
-        self.size_limit(&code, "axolotl.maxCodeBytes", &CODE_BYTES)?;
+        self.size_limit(&code, "axolotl.maxCodeBytes", &MAX_CODE_BYTES_RANGE)?;
         self.size_limit(
             &["transactionsizelimit", "txnsizelimit"],
             "axolotl.maxTransactionBytes",
-            &TRANSACTION_BYTES,
+            &MAX_TRANSACTION_BYTES_RANGE,
         )?;
         self.reward(
             options

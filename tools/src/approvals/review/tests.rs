@@ -39,7 +39,7 @@ fn report() -> ChangeReport {
     };
     let signed = record.sign(&CHAIN, &key);
     let mut report = ChangeReport::new(&signed, signed.record.hash(&CHAIN), &old, None);
-    report.review = Some(Box::new(Review {
+    report.review = Some(Box::new(RecordReview {
         chain_id: 7,
         genesis_hash: CHAIN.genesis,
         signed,
@@ -73,7 +73,7 @@ fn values_come_from_the_record_whatever_the_node_claims() {
 
 #[test]
 fn a_record_that_does_not_match_its_hash_is_refused() {
-    let edits: [fn(&mut Review); 3] = [
+    let edits: [fn(&mut RecordReview); 3] = [
         |review| review.signed.record.kind = floor(1),
         |review| review.predecessor.members.clear(),
         |review| review.chain_id = 8,

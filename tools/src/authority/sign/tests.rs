@@ -1,7 +1,7 @@
 use axolotl_common::{
     ChainId, ChainRef, Hash, KeyPair, PublicKey, key_file,
     registry_api::{Directive, SignedDirective},
-    short_form::Form,
+    short_form::SignatureForm,
 };
 use clap::Parser;
 
@@ -33,7 +33,7 @@ fn a_number_gets_one_record_in_any_form_and_a_bare_digest_nothing() {
         succeeds: Hash([content; 32]),
         ..EpochRecord::genesis(&chain, Vec::new())
     };
-    let forms = [Form::Long, Form::Short];
+    let forms = [SignatureForm::Long, SignatureForm::Short];
     for (number, first) in (1..).zip(forms) {
         let bytes = |content, form| record(number, content).signable(&chain).bytes(form);
         assert!(signs(&bytes(1, first)));
@@ -44,6 +44,6 @@ fn a_number_gets_one_record_in_any_form_and_a_bare_digest_nothing() {
     let digest = record(9, 1).hash(&chain).0;
     assert!(!signs(&digest) && !signs(&[domain::SHORT, &digest].concat()));
     let directive = SignedDirective::unsigned(7, PublicKey([2; 32]), 1, Directive::Probe);
-    assert!(signs(&directive.signable().bytes(Form::Short)));
+    assert!(signs(&directive.signable().bytes(SignatureForm::Short)));
     assert!(signs(&SignedDirective::probe_bytes(9_000)) && signs(domain::HOLD));
 }

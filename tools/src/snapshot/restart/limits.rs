@@ -3,7 +3,7 @@
 //! `axolotl restore` enforces these limits, and `axolotl backup list` shows the heights that they exclude.
 
 use axolotl_chain::Position;
-use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP, recovery::RESTART_STEP};
+use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP, recovery::RESTART_EPOCH_STEP};
 
 /// What still works with a block from which the chain cannot restart.
 pub(crate) const SUCCESSOR_ADVICE: &str = "To continue from such a block as a new chain, write it to files with `axolotl restore --unpack DIR`, and export its state (docs/export.md)";
@@ -59,7 +59,7 @@ pub(crate) fn restart_epoch(
 
     // The gap covers epochs that the lost site reached after its last backup. Every number in it
     // is also lost to later restarts from this block, so it never takes more than half of them.
-    let gap = RESTART_STEP.min(free_numbers.div_ceil(2));
+    let gap = RESTART_EPOCH_STEP.min(free_numbers.div_ceil(2));
     Ok(Epoch(highest.0 + gap))
 }
 

@@ -3,7 +3,7 @@
 use axolotl_common::{
     Epoch, EpochRecord, Hash,
     membership::RecordKind,
-    recovery::{Conflict, Misplaced},
+    recovery::{Conflict, RecordRejection},
 };
 
 use super::*;
@@ -17,13 +17,19 @@ fn append_empty(chain: &Chain) {
 }
 
 fn is_above(error: &RecordError) -> bool {
-    let above = |why: &Misplaced| matches!(why, Misplaced::Conflict(Conflict::Above { .. }));
-    matches!(error, RecordError::Misplaced(why) if above(why))
+    let above = |why: &RecordRejection| {
+        matches!(
+            why,
+            RecordRejection::Conflict(Conflict::BlocksAboveBase { .. })
+        )
+    };
+    matches!(error, RecordError::Rejected(why) if above(why))
 }
 
 fn is_fork(error: &RecordError) -> bool {
-    let fork = |why: &Misplaced| matches!(why, Misplaced::Conflict(Conflict::Fork { .. }));
-    matches!(error, RecordError::Misplaced(why) if fork(why))
+    let fork =
+        |why: &RecordRejection| matches!(why, RecordRejection::Conflict(Conflict::Fork { .. }));
+    matches!(error, RecordError::Rejected(why) if fork(why))
 }
 
 #[test]
@@ -74,13 +80,13 @@ fn a_base_above_the_head_waits_for_sync() {
     ] {
         let (base, head) = (Height(base), Height(1));
         let behind = misplaced(young.recovery().activate(&record, Some(&block)));
-        assert_eq!(behind, Misplaced::Behind { base, head });
+        assert_eq!(behind, RecordRejection::ChainBehind { base, head });
         let staged = misplaced(
             young
                 .recovery()
                 .stage(ballot(1), &record.record, Some(&block)),
         );
-        assert_eq!(staged, Misplaced::Behind { base, head });
+        assert_eq!(staged, RecordRejection::ChainBehind { base, head });
     }
     assert!(young.recovery().staged().is_none() && young.recovery().newest_record().is_none());
 }
@@ -112,7 +118,10 @@ fn a_record_that_does_not_follow_is_refused() {
     ] {
         let refused = chain.recovery().activate(&false_one, None).unwrap_err();
         assert!(
-            matches!(refused, RecordError::Misplaced(Misplaced::Malformed(_))),
+            matches!(
+                refused,
+                RecordError::Rejected(RecordRejection::Malformed(_))
+            ),
             "{refused}"
         );
     }
@@ -140,7 +149,7 @@ fn a_record_that_does_not_follow_is_refused() {
             .stage(ballot(1), &record, None)
             .unwrap_err();
         assert!(
-            matches!(staged, RecordError::Misplaced(Misplaced::Void(_))),
+            matches!(staged, RecordError::Rejected(RecordRejection::Invalid(_))),
             "{what}: {staged}"
         );
         let refused = chain
@@ -148,7 +157,7 @@ fn a_record_that_does_not_follow_is_refused() {
             .activate(&sign(&chain, record, &enough), None)
             .unwrap_err();
         assert!(
-            matches!(refused, RecordError::Misplaced(Misplaced::Void(_))),
+            matches!(refused, RecordError::Rejected(RecordRejection::Invalid(_))),
             "{what}: {refused}"
         );
     }
@@ -158,7 +167,7 @@ fn a_record_that_does_not_follow_is_refused() {
             .activate(&sign(&chain, good(), by), None)
             .unwrap_err();
         assert!(
-            matches!(refused, RecordError::Misplaced(Misplaced::Void(_))),
+            matches!(refused, RecordError::Rejected(RecordRejection::Invalid(_))),
             "{by:?}: {refused}"
         );
     }
@@ -189,7 +198,10 @@ fn an_adopted_block_must_be_the_one_and_must_execute() {
     ] {
         let refused = chain.recovery().activate(record, Some(bytes)).unwrap_err();
         assert!(
-            matches!(refused, RecordError::Misplaced(Misplaced::Block(_))),
+            matches!(
+                refused,
+                RecordError::Rejected(RecordRejection::AdoptedBlock(_))
+            ),
             "{refused}"
         );
         let staged = chain
@@ -197,7 +209,10 @@ fn an_adopted_block_must_be_the_one_and_must_execute() {
             .stage(ballot(1), &record.record, Some(bytes))
             .unwrap_err();
         assert!(
-            matches!(staged, RecordError::Misplaced(Misplaced::Block(_))),
+            matches!(
+                staged,
+                RecordError::Rejected(RecordRejection::AdoptedBlock(_))
+            ),
             "{staged}"
         );
     }

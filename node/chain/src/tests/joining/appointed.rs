@@ -7,7 +7,7 @@ use super::*;
 /// Opens a chain of validators 1 to 4 whose genesis names offline keys.
 fn open_guarded(dir: &Path) -> Chain {
     let (mut spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
-    Arc::get_mut(&mut spec).unwrap().authorities.offline = Some(OfflineKeys {
+    Arc::get_mut(&mut spec).unwrap().authorities.offline_keys = Some(OfflineKeys {
         keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
         threshold: 2,
     });

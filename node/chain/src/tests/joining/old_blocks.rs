@@ -133,7 +133,7 @@ fn receipts_that_arrive_late_are_found_by_searches_for_logs() {
     drop(chain);
 
     let chain = open_four(dirs[1].path(), options(NEVER));
-    let lacking = one(40).with(&one(41)).with(&one(150));
+    let lacking = one(40).union(&one(41)).union(&one(150));
     assert_eq!(chain.repairs().without_receipts(), lacking);
     let other = [vec![LogTerm::address(&Address::ZERO)]];
     let suspects = chain.indexes().blocks_with_logs(&other, 1..=HEAD).unwrap();

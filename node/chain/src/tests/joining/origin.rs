@@ -69,7 +69,7 @@ fn a_node_joins_by_state_and_backfills_down_to_the_origin() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (peer, chain) = (peer(peer_dir.path()), open_moved(dir.path(), Some(0)));
     join(&chain, &peer);
-    assert!(!chain.origin().holds_all(chain.oldest_block()));
+    assert!(!chain.origin().is_history_complete(chain.oldest_block()));
     fill(&chain, &peer, ORIGIN + 1);
     assert_eq!(
         Backfill::new(chain.clone()).unwrap().wanted(9, Height(0)),

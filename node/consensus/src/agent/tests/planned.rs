@@ -26,7 +26,7 @@ fn only_a_sealed_validator_approves_a_record_that_keeps_the_validator_set() {
             assert_eq!(refusal(bench.seal(3)), None);
         }
         renumber(&mut bench);
-        let approvals = &bench.validator.pending().unwrap().approvals;
+        let approvals = &bench.validator.newest_pending_record().unwrap().approvals;
         assert_eq!(approvals.len(), usize::from(is_sealed));
     }
 }
@@ -39,7 +39,7 @@ fn a_refused_record_is_proposed_only_in_round_0_and_with_exponential_backoff() {
     for height in 6..30 {
         bench
             .validator
-            .step(MINUTE, Input::Begin(height_start(height)));
+            .step(MINUTE, Input::BeginHeight(height_start(height)));
         for round in [0, 1] {
             let build = Effect::BuildBlock {
                 height: Height(height),
@@ -49,7 +49,7 @@ fn a_refused_record_is_proposed_only_in_round_0_and_with_exponential_backoff() {
                 record: None,
                 successor: None,
             };
-            let effects = bench.validator.with_records(MINUTE, vec![build]);
+            let effects = bench.validator.attach_planned_record(MINUTE, vec![build]);
             if let [
                 Effect::BuildBlock {
                     record: Some(_), ..

@@ -3,85 +3,94 @@
 
 use axolotl_common::{Approval, Decision, EpochRecord, Hash, Member, PublicKey, SignedRecord};
 
-use super::Turn;
+use super::AgentTurn;
 use crate::{
-    agent::{DirectiveDone, DirectiveError, Judgement, Ticket},
-    pending::{Kept, NotKept, PendingRecords, Standing, Waiting},
-    seats::{Outlook, SeatView},
+    agent::{DirectiveError, DirectiveSuccess, GossipJudgement, ReplyTicket},
+    pending::{
+        PendingRecord, PendingRecords, PlannedRecordRefusal, RecordCheckContext, RecordInsertion,
+    },
+    seats::{SeatOutlook, SeatView},
 };
 
-impl Turn<'_> {
+impl AgentTurn<'_> {
     /// Calls `action` with the pending records, the chain state that decides whether a record is
     /// valid, and the view that decides whether this node would vote for it.
-    pub(super) fn planned<T>(
+    pub(super) fn with_pending_records<T>(
         &mut self,
-        action: impl FnOnce(&mut PendingRecords, &Standing<'_>, &SeatView<'_>) -> T,
+        action: impl FnOnce(&mut PendingRecords, &RecordCheckContext<'_>, &SeatView<'_>) -> T,
     ) -> T {
         let now = self.now;
         let driver = &*self.driver;
-        let validators = &*self.situation.validators;
+        let validators = &*self.node_view.validators;
 
-        let context = Standing {
+        let context = RecordCheckContext {
             chain: self.chain,
-            authorities: &self.config.seats.authorities,
+            authorities: &self.config.seat_rules.authorities,
             validators,
-            height: self.situation.head.height.next(),
-            forks: self.situation.forks,
-            genesis_fork: self.config.seats.genesis_fork,
-            params: &self.situation.params,
-            fixed_params: &self.config.seats.fixed_params,
+            next_height: self.node_view.head.height.next(),
+            forks: self.node_view.forks,
+            genesis_fork: self.config.seat_rules.genesis_fork,
+            params: &self.node_view.params,
+            fixed_params: &self.config.seat_rules.fixed_params,
         };
 
-        let outlook = Outlook::from(self.situation);
+        let outlook = SeatOutlook::from(self.node_view);
         let seat_view = SeatView {
             chain: self.chain,
-            rules: &self.config.seats,
-            generation: outlook.generation,
+            rules: &self.config.seat_rules,
+            obeyed_generation: outlook.obeyed_generation,
             validators,
             is_silent: &|key| driver.is_silent(now, key),
             is_live: &|key| outlook.is_live(driver, now, validators, key),
-            fixed_administrators: outlook.fixed_administrators,
-            short_signatures: outlook.short_signatures,
+            has_fixed_administrators: outlook.has_fixed_administrators,
+            has_adopted_short_signatures: outlook.has_adopted_short_signatures,
         };
 
-        action(self.pending, &context, &seat_view)
+        action(self.pending_records, &context, &seat_view)
     }
 
     /// Handles a planned record from the registry.
-    pub(super) fn offer(&mut self, signed: &SignedRecord) -> Result<DirectiveDone, DirectiveError> {
+    pub(super) fn on_planned_record_directive(
+        &mut self,
+        signed: &SignedRecord,
+    ) -> Result<DirectiveSuccess, DirectiveError> {
         let epoch = signed.record.number;
 
         match self.insert_planned_record(signed)? {
-            Kept::New => Ok(DirectiveDone::Pending(epoch)),
-            Kept::Approved | Kept::Known => {
+            RecordInsertion::Inserted => Ok(DirectiveSuccess::Pending(epoch)),
+            RecordInsertion::ApprovalsAdded | RecordInsertion::AlreadyPending => {
                 // The registry repeats a record that no block has carried yet. Some validators may
                 // still lack the record or its approvals, so gossip it again.
-                self.send_planned();
-                Ok(DirectiveDone::StillPending(epoch))
+                self.gossip_pending_records();
+                Ok(DirectiveSuccess::AlreadyPending(epoch))
             }
-            Kept::InForce => Ok(DirectiveDone::InForce(epoch)),
+            RecordInsertion::InForce => Ok(DirectiveSuccess::InForce(epoch)),
         }
     }
 
     /// Handles a planned record from a peer.
-    pub(super) fn gossiped_planned(
+    pub(super) fn on_gossiped_planned_record(
         &mut self,
         from: PublicKey,
         signed: &SignedRecord,
-        ticket: Ticket,
+        ticket: ReplyTicket,
     ) {
         let judgement = match self.insert_planned_record(signed) {
-            Ok(Kept::New | Kept::Approved) => Judgement::Accept,
+            Ok(RecordInsertion::Inserted | RecordInsertion::ApprovalsAdded) => {
+                GossipJudgement::Accept
+            }
             // A known record needs no forwarding: every node forwards a record when it first gets
             // it, and resends its pending records periodically.
-            Ok(Kept::Known | Kept::InForce) => Judgement::Ignore,
+            Ok(RecordInsertion::AlreadyPending | RecordInsertion::InForce) => {
+                GossipJudgement::Ignore
+            }
             Err(why) if why.is_peer_fault() => {
                 tracing::warn!(%from, %why, "a gossiped record is invalid");
-                Judgement::Reject
+                GossipJudgement::Reject
             }
             Err(why) => {
                 tracing::debug!(%from, %why, "a gossiped record is of no use here");
-                Judgement::Ignore
+                GossipJudgement::Ignore
             }
         };
 
@@ -90,25 +99,28 @@ impl Turn<'_> {
 
     /// Adds a record to the pending ones, with this node's approval if the node gives it, and
     /// gossips the record if it is new.
-    fn insert_planned_record(&mut self, received: &SignedRecord) -> Result<Kept, NotKept> {
+    fn insert_planned_record(
+        &mut self,
+        received: &SignedRecord,
+    ) -> Result<RecordInsertion, PlannedRecordRefusal> {
         let approved_copy = self.with_own_approval(received);
         let signed = approved_copy.as_ref().unwrap_or(received);
 
         let now = self.now;
-        let outcome = self.planned(|pending, context, seat_view| {
-            let would_vote_for = |record: &Waiting| {
-                let known_for = now.saturating_sub(record.since);
+        let outcome = self.with_pending_records(|pending, context, seat_view| {
+            let would_vote_for = |record: &PendingRecord| {
+                let known_for = now.saturating_sub(record.received_at);
                 seat_view.judge(&record.signed, known_for).is_ok()
             };
-            pending.offer(context, signed, now, would_vote_for)
+            pending.insert(context, signed, now, would_vote_for)
         });
 
-        if outcome == Ok(Kept::New) {
+        if outcome == Ok(RecordInsertion::Inserted) {
             tracing::info!(
                 epoch = %signed.record.number,
                 "a planned record is waiting for a block"
             );
-            self.send_planned();
+            self.gossip_pending_records();
         }
         outcome
     }
@@ -145,13 +157,13 @@ impl Turn<'_> {
         let is_this_node =
             |member: &Member| member.public_key == own_key && member.volume_id == own_volume;
 
-        let validators = &self.situation.validators;
+        let validators = &self.node_view.validators;
         let has_seat_now = validators.members().iter().any(is_this_node);
         let has_seat_afterwards = record.members.iter().any(is_this_node);
 
         // A node whose data directory has vanished approves only its own removal, so that its
         // replacement does not have to wait for the change delay.
-        if self.situation.data_lost {
+        if self.node_view.is_data_lost {
             return has_seat_now && !has_seat_afterwards;
         }
 
@@ -159,33 +171,36 @@ impl Turn<'_> {
         let ended_epochs = validators.epoch()..record.number;
         let ends_sealed_epoch = self
             .driver
-            .sealed()
+            .sealed_epoch()
             .is_some_and(|sealed| ended_epochs.contains(&sealed));
         let gains_vote = has_seat_afterwards && (!has_seat_now || ends_sealed_epoch);
 
         // A node that could not vote must not accept a seat: it would count as a failed validator.
-        let is_fit = self.situation.unfit.is_none() && !self.driver.is_unfit();
-        let supports_all_forks = self.situation.forks.newest() <= self.config.seats.newest_fork;
+        let is_fit = self.node_view.volume_unfitness.is_none() && !self.driver.is_unfit();
+        let supports_all_forks =
+            self.node_view.forks.newest() <= self.config.seat_rules.newest_fork;
 
         gains_vote && is_fit && supports_all_forks
     }
 
     /// Adds approvals to the pending record with this hash, and gossips it if any of them is new.
-    pub(super) fn approved(&mut self, record_hash: Hash, approvals: &[Approval]) {
+    pub(super) fn on_approvals_received(&mut self, record_hash: Hash, approvals: &[Approval]) {
         let chain = self.chain;
         let has_hash = |signed: &SignedRecord| signed.record.hash(chain) == record_hash;
-        let updated_record =
-            self.planned(|pending, context, _| pending.approve(context, has_hash, approvals));
+        let updated_record = self.with_pending_records(|pending, context, _| {
+            pending.add_approvals(context, has_hash, approvals)
+        });
 
         if updated_record.is_some() {
             tracing::info!(record = %record_hash, "a planned record gained approvals");
-            self.send_planned();
+            self.gossip_pending_records();
         }
     }
 
     /// Drops the pending records that no block above the current head may carry.
-    pub(super) fn review_pending(&mut self) {
-        let dropped = self.planned(|pending, context, _| pending.on_head(context));
+    pub(super) fn drop_obsolete_records(&mut self) {
+        let dropped =
+            self.with_pending_records(|pending, context, _| pending.drop_obsolete(context));
         for (epoch, reason) in dropped {
             tracing::info!(%epoch, %reason, "a record is no longer waiting for a block");
         }

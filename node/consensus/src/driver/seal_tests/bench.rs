@@ -10,29 +10,29 @@ use axolotl_common::{
 
 use crate::{
     driver::*,
-    input::{BlockSummary, Verdict},
+    input::{BlockSummary, ExecutionVerdict},
     message::{Proposal, RoundCertificate, RoundCertificateKind, RoundSignature, Vote},
-    proposer::Terms,
+    proposer::LeaderTerms,
     test_support::{chain, key, set, testimony},
 };
 
 pub(super) const EPOCH: Epoch = Epoch(3);
 pub(super) const HEIGHT: Height = Height(5);
 
-pub(super) fn config(number: u8) -> Config {
-    Config {
+pub(super) fn config(number: u8) -> ConsensusConfig {
+    ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
         timing: Timing::default(),
-        terms: Terms {
+        leader_terms: LeaderTerms {
             origin: Origin::ZERO,
-            blocks: 1_000,
-            min_blocks: None,
+            term_blocks: 1_000,
+            min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        summary,
+        read_summary: summary,
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) fn vote_of(
         block,
         validator: key(validator).public(),
     };
-    Signer::new(chain(), key(validator))
+    ConsensusSigner::new(chain(), key(validator))
         .sign_vote(vote)
         .unwrap()
         .unwrap()
@@ -104,7 +104,7 @@ pub(super) fn proposal(filling: u8) -> Input {
         proposer: key(2).public(),
     };
     message(Payload::Proposal {
-        proposal: Signer::new(chain(), key(2))
+        proposal: ConsensusSigner::new(chain(), key(2))
             .sign_proposal(proposal)
             .unwrap()
             .unwrap(),
@@ -140,7 +140,7 @@ pub(super) fn skip_to_round(round: u32) -> RoundCertificate {
             block: None,
             validator: key(validator).public(),
         };
-        let signed = Signer::new(chain(), key(validator))
+        let signed = ConsensusSigner::new(chain(), key(validator))
             .sign_vote(vote)
             .unwrap()
             .unwrap();
@@ -212,11 +212,11 @@ impl Bench {
     }
 
     pub(super) fn checked(&mut self, filling: u8) -> Vec<Effect> {
-        self.step(Input::Checked {
+        self.step(Input::BlockChecked {
             height: HEIGHT,
             round: Round(0),
             block: block(filling).0,
-            verdict: Verdict::Valid,
+            verdict: ExecutionVerdict::Valid,
         })
     }
 
@@ -244,7 +244,7 @@ impl Bench {
             .driver
             .replay(Now::ZERO, start(height, set), self.log.clone());
         assert!(
-            !signs(&effects) || this.driver.sealed().is_none(),
+            !signs(&effects) || this.driver.sealed_epoch().is_none(),
             "{effects:?}"
         );
         this.keep(&effects);
@@ -260,7 +260,7 @@ impl Bench {
             height: Height(4),
             hash: Hash([4; 32]),
             certificate: None,
-            governing: EPOCH,
+            governing_epoch: EPOCH,
         };
         // The block's last byte stands for the number of a planned record that it carries.
         let carries = |bytes: &[u8]| bytes.last().map(|b| Epoch(u64::from(*b)));
@@ -296,14 +296,14 @@ pub(super) fn signs(effects: &[Effect]) -> bool {
 pub(super) fn all_inputs() -> Vec<Input> {
     let hash = block(1).0;
     let mut inputs = vec![
-        Input::Work(true),
+        Input::HasWork(true),
         proposal(1),
         proposal(2),
-        Input::Checked {
+        Input::BlockChecked {
             height: HEIGHT,
             round: Round(0),
             block: hash,
-            verdict: Verdict::Valid,
+            verdict: ExecutionVerdict::Valid,
         },
         vote(2, VoteKind::Prevote, Some(hash)),
         vote(3, VoteKind::Prevote, Some(hash)),
@@ -312,13 +312,13 @@ pub(super) fn all_inputs() -> Vec<Input> {
         message(Payload::Round(skip_to_round(2))),
         vote(3, VoteKind::Precommit, Some(hash)),
         vote(4, VoteKind::Precommit, Some(hash)),
-        Input::Built {
+        Input::BlockBuilt {
             height: HEIGHT,
             round: Round(2),
             block: hash,
-            bytes: block(1).1,
-            transactions: 1,
-            gas: 21_000,
+            block_bytes: block(1).1,
+            transaction_count: 1,
+            gas_used: 21_000,
         },
     ];
     for kind in [
@@ -327,8 +327,8 @@ pub(super) fn all_inputs() -> Vec<Input> {
         TimerKind::Precommit,
         TimerKind::Rebroadcast,
         TimerKind::EmptyBlock,
-        TimerKind::Gather,
-        TimerKind::Amnesia,
+        TimerKind::GatherTransactions,
+        TimerKind::AmnesiaRetry,
     ] {
         let height = HEIGHT;
         let round = Round(0);

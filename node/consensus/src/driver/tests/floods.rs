@@ -18,7 +18,7 @@ fn largest(height: u64, round: u32, proposer: u8, filling: u8) -> Message {
         valid_round: None,
         proposer: key.public(),
     };
-    let proposal = Signer::new(chain(), key)
+    let proposal = ConsensusSigner::new(chain(), key)
         .sign_proposal(proposal)
         .unwrap()
         .unwrap();
@@ -93,7 +93,7 @@ fn a_proposal_from_the_wrong_proposer_does_not_penalise_the_relaying_peer() {
     assert_eq!(driver.judge(&usurped), Admission::Accept);
     driver.step(
         Now::ZERO,
-        Input::Begin(start(6, &set, Some(key(2).public()))),
+        Input::BeginHeight(start(6, &set, Some(key(2).public()))),
     );
     let admission = driver.judge(&usurped);
     assert!(matches!(admission, Admission::Ignore(_)), "{admission:?}");

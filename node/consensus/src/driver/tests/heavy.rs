@@ -30,7 +30,10 @@ fn allows_heavy(effects: &[Effect]) -> Option<bool> {
 #[test]
 fn a_heavy_block_extends_the_propose_timeout_once_and_only_for_the_leader() {
     let (mut driver, set) = at_height_five();
-    driver.step(ms(0), Input::Begin(start(6, &set, Some(key(2).public()))));
+    driver.step(
+        ms(0),
+        Input::BeginHeight(start(6, &set, Some(key(2).public()))),
+    );
     for (input, timeout) in [
         (heavy(6, 3), None),
         (heavy(7, 2), None),
@@ -47,9 +50,9 @@ fn a_heavy_block_extends_the_propose_timeout_once_and_only_for_the_leader() {
 /// Returns a leader that has just decided height 6 in a heavy round of this length.
 fn after_heavy_round(took: Duration) -> (Driver, Arc<ValidatorSet>) {
     let (mut driver, set) = at_height_five();
-    driver.step(ms(0), Input::Begin(start(6, &set, None)));
+    driver.step(ms(0), Input::BeginHeight(start(6, &set, None)));
     driver.step(ms(0), heavy(6, 1));
-    driver.step(took, Input::Begin(start(7, &set, None)));
+    driver.step(took, Input::BeginHeight(start(7, &set, None)));
     (driver, set)
 }
 
@@ -66,8 +69,8 @@ fn heavy_rounds_get_a_bounded_share_of_time_and_heights() {
         (3_600_000, 3_647_000, 9, true),
     ] {
         let (mut driver, set) = after_heavy_round(ms(took));
-        driver.step(ms(now), Input::Begin(start(height, &set, None)));
-        let effects = driver.step(ms(now), Input::Work(true));
+        driver.step(ms(now), Input::BeginHeight(start(height, &set, None)));
+        let effects = driver.step(ms(now), Input::HasWork(true));
         assert_eq!(
             allows_heavy(&effects),
             Some(allowed),
@@ -79,12 +82,15 @@ fn heavy_rounds_get_a_bounded_share_of_time_and_heights() {
 #[test]
 fn between_heavy_rounds_an_empty_block_is_delayed_until_ordinary_work_arrives() {
     let (mut driver, _) = after_heavy_round(ms(1_000));
-    driver.step(ms(1_000), Input::OnlyHeavy(true));
-    let effects = driver.step(ms(1_000), Input::Work(true));
-    assert_eq!(timer(&effects, TimerKind::Gather), Some(ms(200)));
+    driver.step(ms(1_000), Input::HasOnlyHeavyWork(true));
+    let effects = driver.step(ms(1_000), Input::HasWork(true));
+    assert_eq!(
+        timer(&effects, TimerKind::GatherTransactions),
+        Some(ms(200))
+    );
     assert_eq!(allows_heavy(&effects), None);
     assert_eq!(
-        allows_heavy(&driver.step(ms(1_010), Input::OnlyHeavy(false))),
+        allows_heavy(&driver.step(ms(1_010), Input::HasOnlyHeavyWork(false))),
         Some(false)
     );
 }

@@ -3,7 +3,7 @@
 use axolotl_common::VoteKind;
 
 use super::*;
-use crate::{DeferredRelays, Relays, message::Proposal};
+use crate::{DeferredRelays, RelayLimiter, message::Proposal};
 
 /// The copy number that marks a message of the relayed topic.
 const RELAYED: u64 = u64::MAX;
@@ -14,7 +14,7 @@ const VICTIM: usize = 3;
 
 struct Gossip {
     net: Loopback,
-    relays: Vec<(Relays, DeferredRelays)>,
+    relays: Vec<(RelayLimiter, DeferredRelays)>,
     relayed: Vec<Message>,
     /// Nodes that hold evidence, and against whom.
     accusations: BTreeSet<(usize, PublicKey)>,
@@ -22,7 +22,7 @@ struct Gossip {
 
 impl Gossip {
     fn new(heights: u64) -> Self {
-        let relays = |_| (Relays::new(Duration::MAX), DeferredRelays::default());
+        let relays = |_| (RelayLimiter::new(Duration::MAX), DeferredRelays::default());
         Self {
             net: Loopback::new(4, heights),
             relays: (0..4).map(relays).collect(),
@@ -56,9 +56,9 @@ impl Gossip {
                 due = deferred.observe(driver, message);
             }
             if is_admitted
-                && relays.is_due(Now::ZERO, height, message)
+                && relays.should_relay(Now::ZERO, height, message)
                 && message.copy != RELAYED
-                && !driver.is_expected(message)
+                && !driver.is_vote_for_sole_proposal(message)
                 && !deferred.defer(driver, message)
             {
                 due.push(message.clone());
@@ -117,7 +117,7 @@ fn twin() -> Message {
         valid_round: None,
         proposer,
     };
-    let proposal = Signer::new(chain(), key(1)).sign_proposal(proposal);
+    let proposal = ConsensusSigner::new(chain(), key(1)).sign_proposal(proposal);
     let proposal = proposal.unwrap().unwrap();
     let payload = Payload::Proposal { proposal, block };
     Message { copy: 0, payload }
@@ -177,7 +177,7 @@ fn a_double_vote_is_detected_even_if_it_arrives_before_the_proposal() {
             validator: liar,
         };
         let payload = Payload::Vote(
-            Signer::new(chain(), key(2))
+            ConsensusSigner::new(chain(), key(2))
                 .sign_vote(vote)
                 .unwrap()
                 .unwrap(),
@@ -218,7 +218,7 @@ fn the_relay_of_a_repeated_message_is_not_deferred() {
     assert_eq!(deferred.observe(&driver, &message), []);
     assert!(deferred.defer(&driver, &message));
     assert!(!deferred.defer(&driver, &message));
-    driver.step(Now::ZERO, Input::Begin(start(8, &set, None)));
+    driver.step(Now::ZERO, Input::BeginHeight(start(8, &set, None)));
     let nil = vote(3, 5, 0, 4);
     assert_eq!(deferred.observe(&driver, &nil), [], "height 5 is forgotten");
 }

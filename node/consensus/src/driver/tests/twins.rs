@@ -32,7 +32,7 @@ fn a_reported_vote_of_another_process_with_the_same_key_makes_the_node_unfit() {
     ] {
         let (mut driver, set) = at_height_five();
         // It follows by sync, without a vote.
-        driver.step(Now::ZERO, Input::Begin(start(7, &set, None)));
+        driver.step(Now::ZERO, Input::BeginHeight(start(7, &set, None)));
         let effects = show(&mut driver, vote);
         assert_eq!(effects.contains(&Effect::Unfit { vote }), unfit, "{vote:?}");
         assert_eq!(driver.is_unfit(), unfit, "{vote:?}");

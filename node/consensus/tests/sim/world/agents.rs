@@ -5,14 +5,16 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use axolotl_common::{
     BlockProof, EpochRecord, Hash, PublicKey, SignedRecord,
     membership::RecordKind,
-    recovery::{Ballot, Misplaced, PlaceError, SealNote, place_draft, place_record},
+    recovery::{
+        Ballot, RecordRejection, RecordValidationError, SealNote, validate_draft, validate_record,
+    },
     registry_api::{self, Directive, RecoveryAnswer, StagedDraft},
 };
 use axolotl_consensus::{
     Input, StatedHead,
     agent::{
-        Activation, AgentEffect, AgentInput, DirectiveAnswer, DirectiveDone, Notice, PeerSeen,
-        Situation, Ticket, seals_in,
+        ActivationOutcome, AgentEffect, AgentEvent, AgentInput, ConnectedPeer, DirectiveAnswer,
+        DirectiveSuccess, LocalView, ReplyTicket, highest_seals_in,
     },
 };
 use bytes::Bytes;
@@ -36,18 +38,18 @@ const WORKER_PAUSE: Micros = 1_000;
 const STRANGER: usize = 60;
 
 /// Result for a draft or a record; `None` when the power was lost meanwhile.
-type Taken<T> = Option<Result<T, Misplaced>>;
+type Taken<T> = Option<Result<T, RecordRejection>>;
 
-fn misplaced(error: PlaceError<Infallible>) -> Misplaced {
+fn misplaced(error: RecordValidationError<Infallible>) -> RecordRejection {
     match error {
-        PlaceError::Misplaced(why) => why,
-        PlaceError::Storage(never) => match never {},
+        RecordValidationError::Rejected(why) => why,
+        RecordValidationError::Storage(never) => match never {},
     }
 }
 
 impl World {
     /// Gives the agent an event.
-    pub(super) fn notice(&mut self, node: usize, notice: Notice) -> Result<(), Violation> {
+    pub(super) fn notice(&mut self, node: usize, notice: AgentEvent) -> Result<(), Violation> {
         self.redial(node);
         let Some(situation) = self.situation(node) else {
             return Ok(());
@@ -55,10 +57,14 @@ impl World {
         let offered = |world: &Self| {
             let running = world.nodes[node].running.as_ref();
             let now = world.clock(node);
-            running.and_then(|running| Some(running.validator.offered(now)?.record.number))
+            running
+                .and_then(|running| Some(running.validator.record_to_propose(now)?.record.number))
         };
         let before = offered(self);
-        let input = AgentInput { situation, notice };
+        let input = AgentInput {
+            node_view: situation,
+            event: notice,
+        };
         self.step(node, Input::Agent(Box::new(input)))?;
         if offered(self) != before {
             self.tell_work(node)?;
@@ -66,7 +72,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn situation(&self, node: usize) -> Option<Situation> {
+    pub(super) fn situation(&self, node: usize) -> Option<LocalView> {
         let running = self.nodes[node].running.as_ref()?;
         let disk = &self.nodes[node].disk;
         let (chain, staged) = (&disk.chain, disk.staged.as_ref());
@@ -76,50 +82,50 @@ impl World {
         };
         let closed = running.closed.iter();
         let closed = closed.map(|(peer, at)| (key(*peer).public(), since(*at)));
-        Some(Situation {
-            promises: disk.promises,
+        Some(LocalView {
+            stored_promises: disk.promises,
             mandate: disk.mandate,
-            final_generation: chain
+            highest_generation_in_chain: chain
                 .set
                 .charter()
                 .map_or(0, |charter| charter.generation()),
-            sets: Arc::clone(&chain.sets),
-            fixed_administrators: false,
+            validator_sets: Arc::clone(&chain.sets),
+            has_fixed_administrators: false,
             head: StatedHead {
                 height: chain.height(),
                 hash: chain.head(),
                 certificate: last.and_then(|stored| stored.proof.certificate().cloned()),
-                governing: chain.set.epoch(),
+                governing_epoch: chain.set.epoch(),
             },
             validators: Arc::clone(&chain.set),
-            newest: chain.newest.clone(),
-            staged: staged.map(|staged| StagedDraft {
+            newest_recovery_record: chain.newest.clone(),
+            staged_draft: staged.map(|staged| StagedDraft {
                 ballot: staged.ballot,
                 draft: Box::new(staged.draft.clone()),
             }),
             staged_block: staged.and_then(|staged| staged.block.clone()),
-            unfit: None,
-            data_lost: self.machine.vanished.contains_key(&node),
+            volume_unfitness: None,
+            is_data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
             params: chain.params,
-            peers: self.peers(node),
-            closed: closed.collect(),
-            running: since(running.since),
-            decided: running.decided.map(since),
+            connected_peers: self.peers(node),
+            closed_connections: closed.collect(),
+            uptime: since(running.since),
+            time_since_last_decision: running.decided.map(since),
         })
     }
 
-    pub(super) fn peers(&self, node: usize) -> Vec<PeerSeen> {
+    pub(super) fn peers(&self, node: usize) -> Vec<ConnectedPeer> {
         let others = self.nodes.iter().filter(|other| other.number != node);
         let joined = others.filter(|other| self.net.joins(node, other.number));
         let seen = joined.filter_map(|other| {
             let driver = other.running.as_ref()?.validator.driver();
-            Some(PeerSeen {
+            Some(ConnectedPeer {
                 key: other.key.public(),
                 height: other.disk.chain.height(),
                 epoch: other.disk.chain.set.epoch(),
-                sealed: driver.sealed(),
-                unfit: other.is_unfit(),
+                sealed_epoch: driver.sealed_epoch(),
+                is_unfit: other.is_unfit(),
             })
         });
         seen.collect()
@@ -132,17 +138,20 @@ impl World {
     ) -> Result<(), Violation> {
         let boot = self.nodes[node].boot;
         match effect {
-            AgentEffect::Persist(promises) => self.nodes[node].disk.promises = promises,
-            AgentEffect::Answer { reply, answer } => self.answer(node, reply, *answer)?,
-            AgentEffect::Judge { .. } => {}
-            effect @ (AgentEffect::Stage { .. } | AgentEffect::Activate { .. }) => {
+            AgentEffect::PersistPromises(promises) => self.nodes[node].disk.promises = promises,
+            AgentEffect::AnswerDirective {
+                ticket: reply,
+                answer,
+            } => self.answer(node, reply, *answer)?,
+            AgentEffect::ReportJudgement { .. } => {}
+            effect @ (AgentEffect::StageDraft { .. } | AgentEffect::ActivateRecord { .. }) => {
                 let effect = Box::new(effect);
                 self.after(0, Event::Work { node, boot, effect });
             }
-            AgentEffect::Fetch {
-                task,
-                block,
-                within,
+            AgentEffect::FetchBlock {
+                task_id: task,
+                block_hash: block,
+                time_left: within,
                 ..
             } => {
                 if let Some(running) = self.nodes[node].running.as_mut() {
@@ -158,7 +167,7 @@ impl World {
                 let within = Micros::try_from(within.as_micros()).unwrap();
                 self.after(within, Event::TaskLate { node, boot, task });
             }
-            AgentEffect::PassOn(record) => {
+            AgentEffect::GossipRecord(record) => {
                 for other in (0..self.nodes.len()).filter(|other| *other != node) {
                     let record = Box::new((*record).clone());
                     self.send_own(node, other, |from, to| Event::Record { from, to, record });
@@ -167,7 +176,7 @@ impl World {
                     self.confuse(&record);
                 }
             }
-            AgentEffect::AuthorityAtFault { epoch, fault, .. } => {
+            AgentEffect::ReportAuthorityFault { epoch, fault, .. } => {
                 self.log(format_args!("{node}: epoch {epoch}: {}", fault.code()));
                 self.count(format!("authority: {}", fault.code()));
             }
@@ -178,14 +187,14 @@ impl World {
     fn answer(
         &mut self,
         node: usize,
-        reply: Ticket,
+        reply: ReplyTicket,
         mut answer: DirectiveAnswer,
     ) -> Result<(), Violation> {
         if let Err(why) = &answer.outcome {
             self.log(format_args!("{node} refuses: {why}"));
             self.count(format!("refused: {}", why.code()));
         }
-        if answer.outcome == Ok(DirectiveDone::Dismissed) {
+        if answer.outcome == Ok(DirectiveSuccess::ShuttingDown) {
             self.after(0, Event::Fault(Fault::Loss(LossFault::Lose(vec![node]))));
         }
         if let (None, Some(said)) = (Reply::of(reply), &answer.recovery) {
@@ -194,7 +203,9 @@ impl World {
         let (Some(to), Some(said)) = (Reply::of(reply), answer.recovery.as_mut()) else {
             return Ok(());
         };
-        if let (Ok(DirectiveDone::Met), Some(start)) = (&answer.outcome, said.met) {
+        if let (Ok(DirectiveSuccess::RegistryAccepted), Some(start)) =
+            (&answer.outcome, said.newest_registry_start)
+        {
             self.met.entry(start).or_default().insert(node);
         }
         self.lie(node, said);
@@ -222,7 +233,7 @@ impl World {
         let Some((_, lie)) = lie.filter(|(liar, _)| *liar == node) else {
             return;
         };
-        if let Some(survey) = said.survey.as_deref_mut() {
+        if let Some(survey) = said.seal_preview.as_deref_mut() {
             lie.tell(&mut survey.statement);
             let sets = &self.nodes[node].disk.chain.sets;
             let refused = survey.statement.check(&chain_ref(), sets).err();
@@ -279,27 +290,33 @@ impl World {
             return Ok(());
         }
         let notice = match effect {
-            AgentEffect::Stage {
-                task,
+            AgentEffect::StageDraft {
+                task_id: task,
                 ballot,
                 draft,
-                block,
+                adopted_block: block,
                 ..
             } => {
                 let staged = self.stage(node, ballot, &draft, block.as_ref());
-                staged.map(|outcome| Notice::Staged { task, outcome })
+                staged.map(|outcome| AgentEvent::StagingFinished {
+                    task_id: task,
+                    outcome,
+                })
             }
-            AgentEffect::Activate {
-                task,
+            AgentEffect::ActivateRecord {
+                task_id: task,
                 record,
-                block,
+                adopted_block: block,
                 ..
             } => {
                 let activated = self.activate(node, &record, block.as_ref())?;
-                if let Some(Ok(Activation::Now)) = activated {
+                if let Some(Ok(ActivationOutcome::NewlyInForce)) = activated {
                     self.begin(node)?;
                 }
-                activated.map(|outcome| Notice::Activated { task, outcome })
+                activated.map(|outcome| AgentEvent::ActivationFinished {
+                    task_id: task,
+                    outcome,
+                })
             }
             _ => None,
         };
@@ -311,7 +328,7 @@ impl World {
             return;
         };
         let running = self.nodes[to].running.as_ref();
-        let held = running.and_then(|r| r.validator.block_at_hand(&situation, block));
+        let held = running.and_then(|r| r.validator.locked_or_staged_block(&situation, block));
         if let Some(bytes) = held {
             self.send_own(to, from, |_, to| Event::BlockGiven { to, block, bytes });
         }
@@ -326,7 +343,13 @@ impl World {
         let running = self.nodes[node].running.as_mut();
         let fetching = running.and_then(|running| running.fetching.take_if(|f| f.1 == hash));
         match fetching {
-            Some((task, _)) => self.notice(node, Notice::Fetched { task, block }),
+            Some((task, _)) => self.notice(
+                node,
+                AgentEvent::BlockFetched {
+                    task_id: task,
+                    block,
+                },
+            ),
             None => Ok(()),
         }
     }
@@ -345,9 +368,9 @@ impl World {
             chain: &disk.chain,
             judged: &self.judged,
         };
-        let placed = disk
-            .chain
-            .with_view(|view| place_draft(view, ballots, draft, block.map(|b| &b[..]), &execution));
+        let placed = disk.chain.with_view(|view| {
+            validate_draft(view, ballots, draft, block.map(|b| &b[..]), &execution)
+        });
         let placed = match placed.map_err(misplaced) {
             Ok(placed) => placed,
             Err(why) => return Some(Err(why)),
@@ -358,7 +381,7 @@ impl World {
         self.nodes[node].disk.staged = Some(Staged {
             ballot,
             draft: draft.clone(),
-            block: placed.adopted,
+            block: placed.adopted_block,
         });
         self.log(format_args!("{node} has staged epoch {}", draft.number));
         self.survives(node).then_some(Ok(()))
@@ -370,7 +393,7 @@ impl World {
         node: usize,
         signed: &SignedRecord,
         given: Option<&Bytes>,
-    ) -> Result<Taken<Activation>, Violation> {
+    ) -> Result<Taken<ActivationOutcome>, Violation> {
         let record = &signed.record;
         let disk = &self.nodes[node].disk;
         let staged = disk.staged.as_ref().and_then(|staged| {
@@ -384,16 +407,16 @@ impl World {
         };
         let placed = disk
             .chain
-            .with_view(|view| place_record(view, signed, block, &execution));
+            .with_view(|view| validate_record(view, signed, block, &execution));
         let placed = match placed.map_err(misplaced) {
             Ok(Some(placed)) => placed,
-            Ok(None) => return Ok(Some(Ok(Activation::Before))),
+            Ok(None) => return Ok(Some(Ok(ActivationOutcome::AlreadyInForce))),
             Err(why) => return self.note_conflict(node, why),
         };
         if !self.survives(node) {
             return Ok(None);
         }
-        match placed.adopted {
+        match placed.adopted_block {
             Some(block) => {
                 self.count("adopted block in force");
                 self.store(node, block, BlockProof::Record(Box::new(signed.clone())))?;
@@ -405,7 +428,7 @@ impl World {
             return Ok(None);
         }
         self.nodes[node].disk.staged = None;
-        Ok(Some(Ok(Activation::Now)))
+        Ok(Some(Ok(ActivationOutcome::NewlyInForce)))
     }
 
     /// Stops a node permanently whose state contradicts a record of the authority. That may happen only after an
@@ -413,9 +436,9 @@ impl World {
     fn note_conflict(
         &mut self,
         node: usize,
-        why: Misplaced,
-    ) -> Result<Taken<Activation>, Violation> {
-        let Misplaced::Conflict(what) = &why else {
+        why: RecordRejection,
+    ) -> Result<Taken<ActivationOutcome>, Violation> {
+        let RecordRejection::Conflict(what) = &why else {
             return Ok(Some(Err(why)));
         };
         let forced = self.setup.loss.as_ref().is_some_and(|loss| loss.forced);
@@ -433,7 +456,7 @@ impl World {
 
     /// Wakes the agent to send records again.
     pub(super) fn wake(&mut self, node: usize) -> Result<(), Violation> {
-        self.notice(node, Notice::Wake)?;
+        self.notice(node, AgentEvent::Wake)?;
         let now = self.clock(node);
         let Some(running) = self.nodes[node].running.as_ref() else {
             return Ok(());
@@ -455,7 +478,7 @@ impl World {
         let staged = disk.staged.iter().map(|staged| &staged.draft);
         let newest = disk.chain.newest.iter().map(|signed| &signed.record);
         let records = staged.chain(newest);
-        let seals = seals_in(records.filter_map(|record| record.handover.as_deref()));
+        let seals = highest_seals_in(records.filter_map(|record| record.handover.as_deref()));
         seals.get(author).copied()
     }
 

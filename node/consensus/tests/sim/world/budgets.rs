@@ -117,7 +117,9 @@ impl World {
         let reports = peers.iter().map(|peer| (peer.key, peer.height)).collect();
         let needed = pruning.running.as_mut().and_then(|running| {
             running.heads.forget_replaced(&sets);
-            running.heads.needed(now, &own, &sets, &reports)
+            running
+                .heads
+                .lowest_needed_height(now, &own, &sets, &reports)
         });
         let recent = Height(chain.height().0.saturating_sub(MIN_BLOCKS));
         let bound = needed.map(|needed| needed.min(permitted).min(recent));

@@ -274,7 +274,7 @@ impl World {
         let report = |last: &LastVote| VoteReport {
             validator: last.validator,
             height: last.height,
-            age_ms: ms(last.at),
+            age_ms: ms(last.last_seen_at),
             missing_ms: last.missing_since.map(ms),
         };
         beat.votes = votes.map(report).collect();
@@ -380,12 +380,12 @@ impl World {
         let of_node = &self.nodes[node];
         let running = of_node.running.as_ref()?;
         let set = &of_node.disk.chain.set;
-        let sealed = running.validator.driver().sealed();
+        let sealed = running.validator.driver().sealed_epoch();
         let is_member = set.contains(&of_node.key.public());
         let others = self.nodes.iter().filter(|other| {
             // The registry refuses a key that belongs to another volume, and such a node opens no network.
             let is_up = other.running.as_ref().is_some_and(|running| {
-                other.number != node && running.validator.driver().other_volume().is_none()
+                other.number != node && running.validator.driver().mismatched_volume().is_none()
             });
             is_up && self.net.joins(node, other.number) && !self.deluded
         });

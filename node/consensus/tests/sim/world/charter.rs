@@ -3,10 +3,10 @@
 use axolotl_common::{
     Appointment, Approval, Decision, Epoch, KeyPair, Mandate,
     owners::Charter,
-    recovery::{RegistryStart, StartId, counters_before},
+    recovery::{RegistryStart, StartId, max_counter_before_generation},
     registry_api::{Directive, OwnerChange},
 };
-use axolotl_consensus::agent::Notice;
+use axolotl_consensus::agent::AgentEvent;
 
 use super::{
     World,
@@ -46,8 +46,11 @@ impl World {
             .situation(node)
             .map(|situation| situation.obeyed_generation());
         let disk = &mut self.nodes[node].disk;
-        let appointed =
-            authorities().appointed(&chain_ref(), disk.chain.set.ownership(), appointment);
+        let appointed = authorities().appointed_authority(
+            &chain_ref(),
+            disk.chain.set.ownership(),
+            appointment,
+        );
         let obeyed = appointed
             .filter(|authority| lowest.is_some_and(|lowest| authority.generation >= lowest));
         obeyed
@@ -96,8 +99,8 @@ impl World {
             |owner| Approval::new(&chain_ref(), &Decision::Record { hash }, &owner_key(owner));
         self.notice(
             1,
-            Notice::Approved {
-                record: hash,
+            AgentEvent::ApprovalsReceived {
+                record_hash: hash,
                 approvals: (0..self.setup.n).map(approve).collect(),
             },
         )
@@ -122,7 +125,7 @@ impl World {
             }
             self.count("syncing node misled");
             let starts = vec![RegistryStart {
-                counter: counters_before(2),
+                counter: max_counter_before_generation(2),
                 id: StartId([7; 16]),
             }];
             let directive = Box::new(Directive::Meet {
@@ -131,9 +134,9 @@ impl World {
             });
             self.notice(
                 node,
-                Notice::Directive {
+                AgentEvent::Directive {
                     directive,
-                    reply: Reply::NOBODY.ticket(),
+                    ticket: Reply::NOBODY.ticket(),
                 },
             )?;
         }

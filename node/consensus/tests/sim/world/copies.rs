@@ -202,7 +202,7 @@ impl World {
         let (own, chain) = (pruned.key.public(), &mut pruned.disk.chain);
         let sets = [Some(&*chain.set), chain.previous.as_deref()];
         let running = pruned.running.as_mut();
-        let needed = running.and_then(|r| r.heads.needed(now, &own, &sets, &reports));
+        let needed = running.and_then(|r| r.heads.lowest_needed_height(now, &own, &sets, &reports));
         if let Some(needed) = needed {
             chain.drop_below(needed.min(below));
         }

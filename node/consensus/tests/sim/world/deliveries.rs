@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axolotl_consensus::{Admission, Effect, Input, Message, in_one_turn};
+use axolotl_consensus::{Admission, Effect, Input, Message, order_as_one_turn};
 
 use super::{Event, World};
 use crate::sim::{
@@ -29,7 +29,7 @@ impl World {
         while let Some((from, bytes, duplicate)) = self.next_of_turn(to) {
             effects.extend(self.deliver(from, to, &bytes, duplicate));
         }
-        self.perform(to, in_one_turn(effects))
+        self.perform(to, order_as_one_turn(effects))
     }
 
     /// Takes the next event, if it is another message that reaches this node now.

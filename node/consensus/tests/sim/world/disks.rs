@@ -111,7 +111,7 @@ impl World {
         let (mut votes, mut height) = (Vec::new(), Height(0));
         for node in &mut self.nodes {
             height = height.max(node.disk.chain.height()).max(node.disk.reached);
-            for record in node.disk.evidence(node.key.public()).records {
+            for record in node.disk.evidence(node.key.public()).log_records {
                 height = height.max(Height(record.height.0 - 1));
                 if let LogEntry::Vote(vote) = record.entry {
                     votes.push(vote);

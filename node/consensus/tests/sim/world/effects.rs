@@ -127,8 +127,8 @@ impl World {
                 height,
                 round,
                 block,
-                bytes,
-                limit,
+                block_bytes: bytes,
+                time_limit: limit,
                 ..
             } => self.directive_check(node, (height, round, block), bytes, limit)?,
             Effect::LiftCheckLimit { block, .. } => self.lift_limit(node, block),
@@ -141,7 +141,10 @@ impl World {
                     .or_default() += 1;
                 self.note_shown(node, &proposer, fault.code());
             }
-            Effect::Commit { certificate, bytes } => {
+            Effect::Commit {
+                certificate,
+                block_bytes: bytes,
+            } => {
                 self.witnessed
                     .deciders
                     .entry(certificate.block)
@@ -165,7 +168,7 @@ impl World {
                     },
                 );
             }
-            Effect::Behind { height_seen } => self.sync(node, height_seen),
+            Effect::StartSync { height_seen } => self.sync(node, height_seen),
             Effect::Misbehaviour(evidence) => {
                 self.log(format_args!("{node} caught {}", evidence.validator()));
                 self.misbehaviours += 1;
@@ -197,7 +200,7 @@ impl World {
                     self.broken("fitness", what)?;
                 }
             }
-            Effect::Remember(amnesia) => self.remember(node, amnesia)?,
+            Effect::PersistAmnesia(amnesia) => self.remember(node, amnesia)?,
             Effect::Sealed { epoch } => self.sealed(node, epoch)?,
             Effect::SealLost { epoch } => self.seal_lost(node, epoch)?,
             Effect::Agent(effect) => self.perform_agent(node, *effect)?,

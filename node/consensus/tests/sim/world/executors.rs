@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, SignedRecord};
-use axolotl_consensus::{Input, Verdict, build_budget, timestamps};
+use axolotl_consensus::{ExecutionVerdict, Input, max_build_budget, timestamps};
 use bytes::Bytes;
 use rand::Rng;
 
@@ -68,7 +68,7 @@ impl World {
     ) -> Result<(), Violation> {
         let plan = &self.setup.plan;
         let speed = plan.speeds.get(node).copied().unwrap_or(1);
-        if round == Round(0) && budget < build_budget(&plan.pacing.timing) {
+        if round == Round(0) && budget < max_build_budget(&plan.pacing.timing) {
             *self.tally.entry("reduced budget".into()).or_default() += 1;
         }
         let budget = Micros::try_from(budget.as_micros()).unwrap();
@@ -207,13 +207,13 @@ impl World {
                 let block = ledger::hash(&bytes);
                 executor.verdicts.insert(block, true);
                 let transactions = Block::decode(&bytes).map_or(0, |b| b.transactions.len());
-                Input::Built {
+                Input::BlockBuilt {
                     height,
                     round,
                     block,
-                    bytes,
-                    transactions,
-                    gas: transactions as u64 * 21_000,
+                    block_bytes: bytes,
+                    transaction_count: transactions,
+                    gas_used: transactions as u64 * 21_000,
                 }
             }
             What::Check {
@@ -228,11 +228,11 @@ impl World {
                 let is_early = Block::decode(&bytes).is_some_and(|block| block.timestamp > latest);
                 let verdict = if job.limit.is_some_and(|limit| limit < job.cost || is_early) {
                     *self.tally.entry("not yet".into()).or_default() += 1;
-                    Verdict::NotYet
+                    ExecutionVerdict::NotYet
                 } else {
                     self.verdict(node, block, &bytes)
                 };
-                Input::Checked {
+                Input::BlockChecked {
                     height,
                     round,
                     block,
@@ -244,16 +244,16 @@ impl World {
         self.step(node, input)
     }
 
-    fn verdict(&mut self, node: usize, block: Hash, bytes: &[u8]) -> Verdict {
+    fn verdict(&mut self, node: usize, block: Hash, bytes: &[u8]) -> ExecutionVerdict {
         let chain = &self.nodes[node].disk.chain;
         let verdict = match Block::decode(bytes).map(|decoded| chain.check(&decoded)) {
-            Some(Ok(())) => Verdict::Valid,
-            Some(Err(_)) | None => Verdict::Invalid,
+            Some(Ok(())) => ExecutionVerdict::Valid,
+            Some(Err(_)) | None => ExecutionVerdict::Invalid,
         };
         let Some(running) = self.nodes[node].running.as_mut() else {
             return verdict;
         };
-        let is_valid = verdict == Verdict::Valid;
+        let is_valid = verdict == ExecutionVerdict::Valid;
         running.executor.verdicts.insert(block, is_valid);
         verdict
     }

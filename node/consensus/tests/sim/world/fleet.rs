@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     NodeId, QuorumRule, ValidatorSet,
-    recovery::fewest_survivors,
+    recovery::min_survivors,
     registry_api::{Notice, RuntimeInfo},
 };
 use axolotl_registry_core::{
@@ -411,7 +411,7 @@ impl World {
             let left = set.members().iter().map(number_of).filter(stays).count();
             left >= match may_die {
                 true => set.quorum(),
-                false => fewest_survivors(set),
+                false => min_survivors(set),
             }
         };
         // A record in flight may take force at any moment.

@@ -6,7 +6,7 @@ use axolotl_common::{
     FrontierProofs, Hash, ProcessId,
     registry_api::{ArchiveEnd, ArchiveProgress, FrontierRequest, FrontierResponse},
 };
-use axolotl_consensus::{Input, LogEntry, Witnesses};
+use axolotl_consensus::{Input, LogEntry, PendingFrontierProofs};
 use axolotl_registry_core::{
     Signed, check_access,
     kernel::frontier::{holds, proofs_for},
@@ -65,7 +65,7 @@ impl World {
         };
 
         if let Some(running) = &mut self.nodes[node].running {
-            running.witnesses = Witnesses::new(proofs.clone());
+            running.witnesses = PendingFrontierProofs::new(proofs.clone());
             running.proofs = proofs;
             running.is_held = is_held;
         }
@@ -124,7 +124,7 @@ impl World {
         else {
             return Ok(());
         };
-        running.witnesses = Witnesses::new(proofs);
+        running.witnesses = PendingFrontierProofs::new(proofs);
         self.own_signatures(node)
             .into_iter()
             .try_for_each(|input| self.step(node, input))?;
@@ -135,7 +135,7 @@ impl World {
         let node = &self.nodes[node];
         node.running
             .iter()
-            .flat_map(|running| running.witnesses.signed_by(&node.key.public()))
+            .flat_map(|running| running.witnesses.votes_and_seal_of(&node.key.public()))
             .collect()
     }
 
@@ -151,7 +151,7 @@ impl World {
         let inputs = node
             .disk
             .chain
-            .with_view(|view| running.witnesses.verify(view));
+            .with_view(|view| running.witnesses.take_verified(view));
         inputs
             .into_iter()
             .try_for_each(|input| self.step(number, input))
@@ -160,7 +160,7 @@ impl World {
     pub(super) fn release(&mut self, node: usize) -> Result<(), Violation> {
         let running = self.nodes[node].running.as_mut();
         match running.is_some_and(|running| std::mem::take(&mut running.is_held)) {
-            true => self.step(node, Input::Hold(false)),
+            true => self.step(node, Input::HeldAsOldCopy(false)),
             false => Ok(()),
         }
     }
@@ -196,11 +196,11 @@ impl World {
                 .iter()
                 .map(|member| member.public_key)
                 .collect(),
-            last: archive.last_certificate(frontier.epoch).cloned(),
+            frontier_certificate: archive.last_certificate(frontier.epoch).cloned(),
             fork: None,
         };
         let progress = ArchiveProgress {
-            found: Some(end),
+            archive_end: Some(end),
             ..ArchiveProgress::default()
         };
         self.input(which, false, |core, at| {

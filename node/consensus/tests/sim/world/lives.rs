@@ -2,8 +2,8 @@
 
 use axolotl_common::{BlockProof, registry_api::Directive};
 use axolotl_consensus::{
-    DiskEvidence, Effect, HeightStart, Input, LogRecord, Resume, Startup,
-    agent::{Activation, Notice},
+    DiskEvidence, Effect, HeightStart, Input, LogRecord, StartupAction, StartupDecision,
+    agent::{ActivationOutcome, AgentEvent},
 };
 use bytes::Bytes;
 use rand::Rng;
@@ -38,7 +38,7 @@ impl World {
         self.ask_clearance(node);
         self.log(format_args!(
             "{node} starts with {} records",
-            disk.records.len()
+            disk.log_records.len()
         ));
         self.regain(node, disk)
     }
@@ -50,32 +50,38 @@ impl World {
             .running
             .as_ref()
             .map_or(&[][..], |running| &running.proofs.certificates);
-        let Startup {
-            resume: step,
+        let StartupDecision {
+            action: step,
             amnesia,
             ..
-        } = Startup::decide(&ledger::chain_ref(), &start, &disk, certified);
-        if step == Resume::Consensus {
+        } = StartupDecision::decide(&ledger::chain_ref(), &start, &disk, certified);
+        if step == StartupAction::StartConsensus {
             self.remember(node, amnesia)?;
-            return self.replay(node, start, disk.records);
+            return self.replay(node, start, disk.log_records);
         }
         if let Some(running) = self.nodes[node].running.as_mut() {
             running.unreplayed = Some(disk);
         }
         let (signed, block) = match step {
-            Resume::Store {
+            StartupAction::StoreBlock {
                 proof: BlockProof::Certificate(certificate),
                 bytes,
             } => {
                 self.count("block regained from the log");
-                return self.perform(node, vec![Effect::Commit { certificate, bytes }]);
+                return self.perform(
+                    node,
+                    vec![Effect::Commit {
+                        certificate,
+                        block_bytes: bytes,
+                    }],
+                );
             }
-            Resume::Store {
+            StartupAction::StoreBlock {
                 proof: BlockProof::Record(signed),
                 bytes,
             } => (signed, Some(bytes)),
-            Resume::Activate(signed) => (signed, None),
-            Resume::Fetch | Resume::Consensus => {
+            StartupAction::ActivateRecord(signed) => (signed, None),
+            StartupAction::AwaitSync | StartupAction::StartConsensus => {
                 self.count("lost block awaited");
                 return Ok(());
             }
@@ -86,7 +92,7 @@ impl World {
             "record regained"
         });
         match self.activate(node, &signed, block.as_ref())? {
-            Some(Ok(Activation::Now)) => self.begin(node),
+            Some(Ok(ActivationOutcome::NewlyInForce)) => self.begin(node),
             Some(other) => self.broken(
                 "progress",
                 format!("node {node} refuses its own record: {other:?}"),
@@ -108,8 +114,10 @@ impl World {
         let Some(running) = self.nodes[node].running.as_mut() else {
             return Ok(());
         };
-        running.validator.step(now, Input::Hold(running.is_held));
-        running.validator.recall(amnesia);
+        running
+            .validator
+            .step(now, Input::HeldAsOldCopy(running.is_held));
+        running.validator.restore_amnesia(amnesia);
         let effects = running.validator.replay(now, start, records);
         self.perform(node, effects)?;
         own.into_iter()
@@ -135,7 +143,13 @@ impl World {
         if self.healed || self.rng.random_bool(DIRECTIVES_SEEN) {
             let directive = Box::new(Directive::EpochRecord { record });
             let reply = Reply::NOBODY.ticket();
-            self.notice(node, Notice::Directive { directive, reply })?;
+            self.notice(
+                node,
+                AgentEvent::Directive {
+                    directive,
+                    ticket: reply,
+                },
+            )?;
         }
         Ok(())
     }
@@ -163,13 +177,13 @@ impl World {
         let start = self.nodes[node].disk.chain.start();
         self.begins(node, &start)?;
         let running = self.nodes[node].running.as_ref();
-        if running.is_some_and(|running| running.validator.pending().is_some()) {
-            self.notice(node, Notice::Head)?;
+        if running.is_some_and(|running| running.validator.newest_pending_record().is_some()) {
+            self.notice(node, AgentEvent::HeadChanged)?;
         }
         let work = self.nodes[node].has_work(self.clock(node));
-        self.step(node, Input::Work(work))?;
+        self.step(node, Input::HasWork(work))?;
         self.verify_proofs(node)?;
-        self.step(node, Input::Begin(start))?;
+        self.step(node, Input::BeginHeight(start))?;
         if !self.net.ways.is_empty() {
             let found = self.round_trips(node);
             self.step(node, Input::RoundTrips(found))?;
@@ -307,6 +321,6 @@ impl World {
 
     pub(super) fn tell_work(&mut self, node: usize) -> Result<(), Violation> {
         let work = self.nodes[node].has_work(self.clock(node));
-        self.step(node, Input::Work(work))
+        self.step(node, Input::HasWork(work))
     }
 }

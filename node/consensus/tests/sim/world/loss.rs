@@ -3,7 +3,7 @@
 use axolotl_common::{Epoch, registry_api::Directive};
 use axolotl_consensus::{
     Message,
-    agent::{DirectiveError, Notice},
+    agent::{AgentEvent, DirectiveError},
     message::Payload,
 };
 
@@ -51,7 +51,13 @@ impl World {
                     return Ok(());
                 }
                 let (directive, reply) = (Box::new(order), from.ticket());
-                self.notice(node, Notice::Directive { directive, reply })
+                self.notice(
+                    node,
+                    AgentEvent::Directive {
+                        directive,
+                        ticket: reply,
+                    },
+                )
             }
             Event::Answer {
                 to,
@@ -61,10 +67,10 @@ impl World {
             } => self.hear(to, node, *answer, refusal),
             Event::Record { from, to, record } => {
                 let (from, token) = (self.nodes[from].key.public(), Reply::NOBODY.ticket());
-                let notice = Notice::Gossip {
+                let notice = AgentEvent::RecordGossiped {
                     from,
                     record,
-                    token,
+                    ticket: token,
                 };
                 self.notice(to, notice)
             }
@@ -78,8 +84,14 @@ impl World {
             }
             Event::BlockGiven { to, block, bytes } => self.block_given(to, block, bytes),
             Event::TaskLate { node, boot, task } if self.is_up(node, boot) => {
-                let why = DirectiveError::Late;
-                self.notice(node, Notice::Failed { task, why })
+                let why = DirectiveError::TimedOut;
+                self.notice(
+                    node,
+                    AgentEvent::TaskFailed {
+                        task_id: task,
+                        error: why,
+                    },
+                )
             }
             Event::Command { which, command } => self.command(which, *command),
             Event::Change { which, change } => {
@@ -181,7 +193,7 @@ impl World {
             self.count("zombie after the record");
         } else if self.nodes.iter().any(|n| {
             let driver = n.running.as_ref().map(|running| running.validator.driver());
-            driver.is_some_and(|driver| driver.sealed() >= Some(mine))
+            driver.is_some_and(|driver| driver.sealed_epoch() >= Some(mine))
         }) {
             self.count("zombie between seal and record");
         }
@@ -237,7 +249,8 @@ impl World {
             let Some(running) = &self.nodes[other].running else {
                 return false;
             };
-            let unsealed = running.validator.driver().sealed() < Some(set.epoch()) || other == node;
+            let unsealed =
+                running.validator.driver().sealed_epoch() < Some(set.epoch()) || other == node;
             let joined = other == node || self.net.joins(node, other);
             unsealed && joined && peaceful(running.since) && !self.nodes[other].is_unfit()
         };

@@ -58,7 +58,7 @@ use axolotl_common::{
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
 use axolotl_consensus::{
-    Input, SignedHeartbeat, Testimony, TimerId, TimerKind, agent::AgentEffect,
+    AmnesiaAnswer, Input, SignedHeartbeat, TimerId, TimerKind, agent::AgentEffect,
 };
 use axolotl_registry_core::instance::{RuntimeChange, RuntimeCommand};
 use bytes::Bytes;
@@ -194,7 +194,7 @@ enum Event {
     },
     VotesAnswered {
         to: usize,
-        testimony: Testimony,
+        testimony: AmnesiaAnswer,
         seal: Option<SealNote>,
     },
     /// A registry checks the world.
@@ -587,7 +587,7 @@ impl World {
                     && let Some(running) = &self.nodes[node].running
                 {
                     let quiet = self.clock(node).saturating_sub(running.last_arrival);
-                    self.step(node, Input::Quiet(quiet))?;
+                    self.step(node, Input::TimeSinceLastTransaction(quiet))?;
                 }
                 self.step(node, Input::Timer(id))
             }
@@ -648,15 +648,15 @@ impl World {
                 if let Some(running) = &self.nodes[to].running {
                     let vote = match &running.unreplayed {
                         Some(disk) => {
-                            axolotl_consensus::highest_votes(&disk.records).remove(&asker)
+                            axolotl_consensus::highest_votes(&disk.log_records).remove(&asker)
                         }
                         None => running.validator.driver().highest_vote_of(&asker).copied(),
                     };
                     let peer = &self.nodes[to];
-                    let testimony = Testimony {
+                    let testimony = AmnesiaAnswer {
                         from: peer.key.public(),
-                        vote,
-                        head: peer.disk.chain.height(),
+                        highest_vote: vote,
+                        head_height: peer.disk.chain.height(),
                         is_unfit: peer.is_unfit(),
                     };
                     let seal = self.seal_held(to, &asker);

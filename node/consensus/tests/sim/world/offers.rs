@@ -20,7 +20,7 @@ impl World {
         let Some(running) = self.nodes[node].running.as_mut() else {
             return Ok(());
         };
-        let mut changes = running.validator.changes(now).into_iter();
+        let mut changes = running.validator.pending_changes(now).into_iter();
         let objects = changes.any(|(other, fault)| *other == *signed && fault.is_some());
         let hash = signed.record.hash(&chain_ref());
         let heights = running.offers.entry(hash).or_default();

@@ -126,7 +126,9 @@ impl World {
         let set = &self.nodes[node].disk.chain.set;
         let signed = |way: usize| {
             let mut record = self.draft(node, way as u64 + 1, set.members().to_vec());
-            record.ownership = set.ownership().map(|owned| Box::new(owned.continued()));
+            record.ownership = set
+                .ownership()
+                .map(|owned| Box::new(owned.for_next_epoch()));
             annex(&mut record, way + self.setup.seed as usize % WAYS);
             let hash = record.hash(&chain_ref());
             let approval = Approval::new(&chain_ref(), &Decision::Record { hash }, &owner_key(0));

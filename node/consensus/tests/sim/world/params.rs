@@ -6,7 +6,7 @@ use axolotl_common::{
     Approval, Decision, Epoch, EpochRecord, ParamsChange, SignedRecord,
     membership::RecordKind,
     params::{ParamsRequest, ParamsUpdate, Wei},
-    short_form::Form,
+    short_form::SignatureForm,
 };
 
 use super::{World, thief::OFFLINE};
@@ -63,7 +63,8 @@ impl World {
         let Some((genuine, altered)) = record(GAS_LIMITS.0).zip(record(GAS_LIMITS.1)) else {
             return Ok(());
         };
-        let signature = authority().sign(&genuine.signable(&chain_ref()).bytes(Form::Short));
+        let signature =
+            authority().sign(&genuine.signable(&chain_ref()).bytes(SignatureForm::Short));
         let sent = match what {
             ShortSigned::Altered => altered,
             _ => genuine,
@@ -107,7 +108,7 @@ impl World {
         let Some(request) = signed.record.kind.params().and_then(ParamsChange::request) else {
             return Ok(());
         };
-        if signed.record.adopts_short_form() {
+        if signed.record.enables_short_form() {
             self.count(ADOPTED);
             return Ok(());
         }
@@ -115,7 +116,7 @@ impl World {
         if request.values.gas_limit == Some(GAS_LIMITS.1) {
             return self.broken("approval", "an altered record is final".to_owned());
         }
-        if signed.form(&chain_ref(), &authority().public()) == Some(Form::Short)
+        if signed.form(&chain_ref(), &authority().public()) == Some(SignatureForm::Short)
             && !self.tally.contains_key(ADOPTED)
         {
             return self.broken(

@@ -84,8 +84,8 @@ impl World {
                 n.disk.chain.set.epoch(),
                 driver.and_then(|d| d.round()),
                 driver.map(|d| d.is_unfit()),
-                driver.map(|d| d.awaits_answers()),
-                driver.and_then(|d| d.sealed()),
+                driver.map(|d| d.awaits_amnesia_check()),
+                driver.and_then(|d| d.sealed_epoch()),
             )
         };
         let nodes: Vec<_> = self.nodes.iter().map(of_node).collect();
@@ -192,7 +192,7 @@ impl World {
                 .running
                 .as_ref()
                 .map(|running| running.validator.driver());
-            driver.is_some_and(|driver| driver.sealed().is_some())
+            driver.is_some_and(|driver| driver.sealed_epoch().is_some())
         };
         if let Some(node) = self.nodes.iter().find(sealed) {
             return fail(format!("node {} has sealed", node.number));

@@ -10,7 +10,7 @@ use axolotl_common::{
     Member,
     membership::RecordKind,
     owners::Tenure,
-    recovery::{StartId, fewest_survivors},
+    recovery::{StartId, min_survivors},
     registry_api::{Directive, EventKind, RecoverRequest},
 };
 use axolotl_registry_core::{Core, Effect, Moment, Outcome, plan::SeatChange, stored::Write};
@@ -460,7 +460,7 @@ impl World {
             of_set.filter(|s| s.sealed >= set.epoch()).count()
         };
         match set {
-            Some(set) if spoke(&set) < fewest_survivors(&set) => {
+            Some(set) if spoke(&set) < min_survivors(&set) => {
                 fail(format!("only {} survivors", spoke(&set)))
             }
             _ => Ok(()),

@@ -4,7 +4,7 @@ use axolotl_common::{
     Epoch, EpochRecord, SignedRecord,
     membership::RecordKind,
     owners::Tenure,
-    recovery::{Acknowledgement, Ballot, Handover, SignedStatement, judge_forced},
+    recovery::{Acknowledgement, Ballot, Handover, SignedStatement, assess_statements_forced},
     registry_api::{Directive, RecoveryAnswer},
 };
 
@@ -62,7 +62,7 @@ impl World {
                 .iter()
                 .any(|node| key(*node).public() == signed.statement.author)
         });
-        let finding = judge_forced(
+        let finding = assess_statements_forced(
             &Vec::from_iter(statements.iter().map(|signed| &signed.statement)),
             &chain.sets,
         )
@@ -75,7 +75,7 @@ impl World {
         {
             ownership.seats[owner].tenure = Tenure::Endorsed(endorsement(node, owner).signature);
         }
-        let ((base_height, base), adopted) = (finding.base(), finding.adopted.is_some());
+        let ((base_height, base), adopted) = (finding.base(), finding.adopted_lock.is_some());
         let draft = EpochRecord {
             kind: RecordKind::Recovery,
             base_height,
@@ -96,7 +96,7 @@ impl World {
                 Directive::Stage {
                     ballot,
                     draft: Box::new(draft.clone()),
-                    holders: finding.holders.clone(),
+                    holders: finding.block_holders.clone(),
                 },
             );
         }

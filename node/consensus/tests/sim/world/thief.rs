@@ -76,7 +76,7 @@ impl World {
             },
             true => SeatRules {
                 authorities: Authorities {
-                    offline: Some(offline),
+                    offline_keys: Some(offline),
                     ..authorities().clone()
                 },
                 change_delay: self.params_delay().unwrap_or(CHANGE_DELAY),

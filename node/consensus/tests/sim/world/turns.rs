@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{Height, KeyPrefix, Origin, PublicKey};
-use axolotl_consensus::Terms;
+use axolotl_consensus::LeaderTerms;
 use rand::Rng;
 
 use super::World;
@@ -34,11 +34,11 @@ impl Default for Turns {
 }
 
 impl Turns {
-    pub(crate) fn terms(&self, origin: Origin) -> Terms {
-        Terms {
+    pub(crate) fn terms(&self, origin: Origin) -> LeaderTerms {
+        LeaderTerms {
             origin,
-            blocks: self.term,
-            min_blocks: self.min_term,
+            term_blocks: self.term,
+            min_term_blocks: self.min_term,
         }
     }
 }

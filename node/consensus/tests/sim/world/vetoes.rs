@@ -1,10 +1,10 @@
 //! Heartbeats between validators, connections that close, a thief who asks for seals, and the invariants of an idle chain.
 
 use axolotl_common::{
-    recovery::{Ballot, RegistryStart, StartId, fewest_survivors},
+    recovery::{Ballot, RegistryStart, StartId, min_survivors},
     registry_api::{Directive, UpgradePhase},
 };
-use axolotl_consensus::{Admission, SignedHeartbeat, agent::Notice};
+use axolotl_consensus::{Admission, SignedHeartbeat, agent::AgentEvent};
 use axolotl_registry_core::stored::Write;
 
 use super::{Event, World};
@@ -65,7 +65,7 @@ impl World {
             self.after(REPLAY_INTERVAL, replay);
         }
         match is_due {
-            true => self.notice(node, Notice::Wake),
+            true => self.notice(node, AgentEvent::Wake),
             false => Ok(()),
         }
     }
@@ -148,7 +148,7 @@ impl World {
         };
         let members = set.members().iter().map(number_of);
         let restarting = members.filter(|node| !is_lost(node)).count();
-        match restarting >= fewest_survivors(set) {
+        match restarting >= min_survivors(set) {
             true => self.broken(
                 "probe",
                 format!("a recovery begins while {restarting} validators restart"),

@@ -12,8 +12,8 @@ use axolotl_common::{
 use axolotl_consensus::{
     Input, StatedHead,
     agent::{
-        AgentEffect, AgentInput, DirectiveAnswer, DirectiveDone, Judgement, Notice, PeerSeen,
-        Situation, Ticket, Unfitness, seals_in,
+        AgentEffect, AgentEvent, AgentInput, ConnectedPeer, DirectiveAnswer, DirectiveSuccess,
+        GossipJudgement, LocalView, ReplyTicket, Unfitness, highest_seals_in,
     },
 };
 use axolotl_network::MessageToken;
@@ -40,12 +40,18 @@ pub(super) enum Waiting {
 
 impl Runner {
     /// Passes a notice to the agent, and performs its effects.
-    pub(super) async fn notice(&mut self, notice: Notice) -> Result<(), EngineError> {
+    pub(super) async fn notice(&mut self, notice: AgentEvent) -> Result<(), EngineError> {
         let situation = self.situation();
-        let input = AgentInput { situation, notice };
+        let input = AgentInput {
+            node_view: situation,
+            event: notice,
+        };
         self.input(Input::Agent(Box::new(input))).await?;
-        let pending = self.validator.pending().map(|signed| signed.record.number);
-        let changes = self.validator.changes(since(self.start));
+        let pending = self
+            .validator
+            .newest_pending_record()
+            .map(|signed| signed.record.number);
+        let changes = self.validator.pending_changes(since(self.start));
         let changes = changes.into_iter();
         let changes = changes.map(|(signed, fault)| WaitingChange { signed, fault });
         let changes: Vec<WaitingChange> = changes.collect();
@@ -65,7 +71,11 @@ impl Runner {
     ) -> Result<(), EngineError> {
         let reply = self.wait(Waiting::Directive(reply));
         let directive = Box::new(order);
-        self.notice(Notice::Directive { directive, reply }).await
+        self.notice(AgentEvent::Directive {
+            directive,
+            ticket: reply,
+        })
+        .await
     }
 
     /// Accepts or refuses a registry before consensus has started. The answer reports nothing about a recovery, because this node's seals
@@ -80,17 +90,20 @@ impl Runner {
             reply,
         } = introduction;
         let before = self.promises.get();
-        let met = self
-            .validator
-            .agent_config()
-            .meet(&self.situation(), &starts, take_over);
+        let met = self.validator.agent_config().promises_after_meeting(
+            &self.situation(),
+            &starts,
+            take_over,
+        );
         if let Ok(promises) = met
             && promises != before
         {
             self.promises.keep(&self.data, promises)?;
         }
         let answer = DirectiveAnswer {
-            outcome: met.map(|_| DirectiveDone::Met).map_err(Into::into),
+            outcome: met
+                .map(|_| DirectiveSuccess::RegistryAccepted)
+                .map_err(Into::into),
             recovery: None,
         };
         if reply.send(answer).is_err() {
@@ -117,135 +130,143 @@ impl Runner {
             return Ok(());
         };
         let (record, token) = (Box::new(record), self.wait(Waiting::Gossip(token)));
-        let notice = Notice::Gossip {
+        let notice = AgentEvent::RecordGossiped {
             from,
             record,
-            token,
+            ticket: token,
         };
         self.notice(notice).await
     }
 
     /// Handles the end of a task of the agent.
-    pub(super) async fn on_task(&mut self, notice: Notice) -> Result<(), EngineError> {
+    pub(super) async fn on_task(&mut self, notice: AgentEvent) -> Result<(), EngineError> {
         self.note_seals();
         self.notice(notice).await
     }
 
     /// Registers a caller. Each is answered by an effect, at once or after the one running task, so
     /// few callers wait.
-    fn wait(&mut self, who: Waiting) -> Ticket {
+    fn wait(&mut self, who: Waiting) -> ReplyTicket {
         self.tickets += 1;
-        let ticket = Ticket(self.tickets);
+        let ticket = ReplyTicket(self.tickets);
         self.waiting.insert(ticket, who);
         ticket
     }
 
-    fn situation(&self) -> Situation {
+    fn situation(&self) -> LocalView {
         let (head, staged) = (self.chain.head(), self.chain.recovery().staged());
         let mandate = *self.mandate.borrow();
         let decided = self.status.borrow().last_decided;
         let known = self.network.peers();
         let peers = known.iter().filter_map(|peer| {
             let status = peer.status.as_ref().filter(|_| peer.connected)?;
-            Some(PeerSeen {
+            Some(ConnectedPeer {
                 key: peer.key,
                 height: status.height,
                 epoch: status.epoch,
-                sealed: status.sealed,
-                unfit: status.unfit,
+                sealed_epoch: status.sealed,
+                is_unfit: status.unfit,
             })
         });
         let closed = known.iter();
         let closed = closed.filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
-        Situation {
-            promises: self.promises.get(),
+        LocalView {
+            stored_promises: self.promises.get(),
             mandate,
-            final_generation: head.generation,
+            highest_generation_in_chain: head.generation,
             head: StatedHead {
                 height: head.height(),
                 hash: Hash(head.hash.0),
                 certificate: head.certificate.clone(),
-                governing: head.validators.epoch(),
+                governing_epoch: head.validators.epoch(),
             },
             validators: Arc::clone(&head.validators),
-            sets: self.chain.sets(),
-            newest: self.chain.recovery().newest_record(),
-            staged: staged.as_ref().map(|staged| StagedDraft {
+            validator_sets: self.chain.sets(),
+            newest_recovery_record: self.chain.recovery().newest_record(),
+            staged_draft: staged.as_ref().map(|staged| StagedDraft {
                 ballot: staged.ballot,
                 draft: Box::new(EpochRecord::clone(&staged.draft)),
             }),
             staged_block: staged.and_then(|staged| Some(staged.block.clone()?.into())),
-            unfit: self.unfit.clone(),
-            data_lost: self.data.has_vanished(),
+            volume_unfitness: self.unfit.clone(),
+            is_data_lost: self.data.has_vanished(),
             // A store that fails ends the process elsewhere.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
-            fixed_administrators: self.chain.has_fixed_administrators(),
-            peers: peers.collect(),
-            closed: closed.collect(),
-            running: since(self.start),
-            decided: decided.map(|at| at.elapsed()),
+            has_fixed_administrators: self.chain.has_fixed_administrators(),
+            connected_peers: peers.collect(),
+            closed_connections: closed.collect(),
+            uptime: since(self.start),
+            time_since_last_decision: decided.map(|at| at.elapsed()),
         }
     }
 
     pub(super) fn perform_agent(&mut self, effect: AgentEffect) -> Result<(), EngineError> {
         match effect {
-            AgentEffect::Persist(promises) => {
+            AgentEffect::PersistPromises(promises) => {
                 self.promises.keep(&self.data, promises)?;
             }
-            AgentEffect::Answer { reply, answer } => {
+            AgentEffect::AnswerDirective {
+                ticket: reply,
+                answer,
+            } => {
                 if let Some(Waiting::Directive(reply)) = self.waiting.remove(&reply)
                     && reply.send(*answer).is_err()
                 {
                     tracing::debug!("nobody waits for the result of a directive");
                 }
             }
-            AgentEffect::Judge { token, judgement } => {
+            AgentEffect::ReportJudgement {
+                ticket: token,
+                judgement,
+            } => {
                 if let Some(Waiting::Gossip(token)) = self.waiting.remove(&token) {
                     match judgement {
-                        Judgement::Accept => self.network.accept(token),
-                        Judgement::Ignore => self.network.ignore(token),
-                        Judgement::Reject => self.network.reject(token),
+                        GossipJudgement::Accept => self.network.accept(token),
+                        GossipJudgement::Ignore => self.network.ignore(token),
+                        GossipJudgement::Reject => self.network.reject(token),
                     }
                 }
             }
-            AgentEffect::Stage {
-                task,
+            AgentEffect::StageDraft {
+                task_id: task,
                 ballot,
                 draft,
-                block,
-                within,
+                adopted_block: block,
+                time_left: within,
             } => {
                 let block = block.map(Bytes::from);
                 let work = tasks::stage(self.jobs.clone(), task, (ballot, draft), block);
                 self.tasks.spawn(tasks::within(within, task, work));
             }
-            AgentEffect::Activate {
-                task,
+            AgentEffect::ActivateRecord {
+                task_id: task,
                 record,
-                block,
-                within,
+                adopted_block: block,
+                time_left: within,
             } => {
                 let work = tasks::activate(self.jobs.clone(), task, record, block.map(Bytes::from));
                 self.tasks.spawn(tasks::within(within, task, work));
             }
-            AgentEffect::Fetch {
-                task,
-                block,
+            AgentEffect::FetchBlock {
+                task_id: task,
+                block_hash: block,
                 holders,
-                within,
+                time_left: within,
             } => {
                 let work = tasks::fetch(self.network.clone(), task, block, holders);
                 self.tasks.spawn(tasks::within(within, task, work));
             }
-            AgentEffect::PassOn(record) => {
+            AgentEffect::GossipRecord(record) => {
                 let copy = u64::from_le_bytes(random_bytes());
                 let sent = self.network.publish_record(encode_message(copy, &record));
                 if let Err(error) = sent {
                     tracing::warn!(%error, "cannot send a record; will retry");
                 }
             }
-            AgentEffect::AuthorityAtFault { authority, .. } => self.note_misbehaviour(authority),
+            AgentEffect::ReportAuthorityFault { authority, .. } => {
+                self.note_misbehaviour(authority)
+            }
         }
         Ok(())
     }
@@ -268,7 +289,9 @@ impl Runner {
 
     /// Returns the block with this hash if this node is locked on it or has staged it.
     pub(super) fn locked_block(&self, hash: Hash) -> Option<Bytes> {
-        let block = self.validator.block_at_hand(&self.situation(), hash);
+        let block = self
+            .validator
+            .locked_or_staged_block(&self.situation(), hash);
         block.map(Bytes::from)
     }
 
@@ -280,7 +303,7 @@ impl Runner {
         );
         let drafts = staged.iter().filter_map(|s| s.draft.handover.as_deref());
         let records = newest.iter().filter_map(|r| r.record.handover.as_deref());
-        let seals = seals_in(drafts.chain(records)).into_iter();
+        let seals = highest_seals_in(drafts.chain(records)).into_iter();
         let encode = |note| borsh::to_vec(&note).expect("writing to a Vec does not fail");
         let seals = seals.map(|(author, note)| (author, Bytes::from(encode(note))));
         self.facts(|facts| facts.seals = seals.collect());

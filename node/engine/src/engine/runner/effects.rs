@@ -82,8 +82,8 @@ impl Runner {
                     height,
                     round,
                     block,
-                    bytes,
-                    limit,
+                    block_bytes: bytes,
+                    time_limit: limit,
                     ..
                 } => {
                     let control = Arc::default();
@@ -120,10 +120,13 @@ impl Runner {
                         status.note_fault(proposer, fault);
                     });
                 }
-                Effect::Commit { certificate, bytes } => {
+                Effect::Commit {
+                    certificate,
+                    block_bytes: bytes,
+                } => {
                     self.job(Job::Commit { certificate, bytes }).await?;
                 }
-                Effect::Behind { height_seen } => self.behind.send_modify(|behind| {
+                Effect::StartSync { height_seen } => self.behind.send_modify(|behind| {
                     *behind = height_seen.max(*behind);
                 }),
                 Effect::Misbehaviour(evidence) => {
@@ -150,7 +153,7 @@ impl Runner {
                          twice. It follows the chain without voting; see `axolotl status`"
                     );
                 }
-                Effect::Remember(amnesia) => remember(&self.data, amnesia)?,
+                Effect::PersistAmnesia(amnesia) => remember(&self.data, amnesia)?,
                 Effect::Sealed { epoch } => {
                     self.data.note_commitments()?;
                     self.status
@@ -263,7 +266,7 @@ impl Runner {
             Arrival {
                 validator: last.validator,
                 height: last.height,
-                at: on_clock(last.at),
+                at: on_clock(last.last_seen_at),
                 missing_since: last.missing_since.map(on_clock),
                 unanswered_since: last.unanswered_since.map(on_clock),
                 round_trip,
@@ -271,7 +274,7 @@ impl Runner {
             }
         };
         let signed = driver.last_signed();
-        let signed = signed.map(|last| ((last.epoch, last.height), on_clock(last.at)));
+        let signed = signed.map(|last| ((last.epoch, last.height), on_clock(last.signed_at)));
         self.facts(|facts| {
             facts.arrivals.votes.clear();
             let votes = driver.last_votes().map(arrival);

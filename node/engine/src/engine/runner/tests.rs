@@ -73,7 +73,10 @@ async fn orders_of_the_wrong_registry_or_ballot_are_refused() {
     // A survey promises nothing; a seal does.
     bench.obeyed(survey(ballot(9), OLD)).await;
     let answer = bench.obeyed(survey(ballot(3), OLD)).await;
-    assert_eq!((answer.met, answer.promised), (Some(start()), None));
+    assert_eq!(
+        (answer.newest_registry_start, answer.promised),
+        (Some(start()), None)
+    );
     let answer = bench.obeyed(seal(ballot(3), OLD)).await;
     assert_eq!(answer.promised, Some(ballot(3)));
     for order in [survey(ballot(2), OLD), seal(ballot(2), OLD)] {
@@ -96,7 +99,8 @@ async fn a_living_chain_is_not_sealed() {
     bench.obeyed(meet(&[start()])).await;
     // Just started.
     bench.runner.start = std::time::Instant::now();
-    let survey_of = |answer: axolotl_common::registry_api::RecoveryAnswer| answer.survey.unwrap();
+    let survey_of =
+        |answer: axolotl_common::registry_api::RecoveryAnswer| answer.seal_preview.unwrap();
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
     assert_eq!(answer.veto.unwrap().code, "veto_settling");
     let why = bench.refused(seal(ballot(1), OLD)).await;
@@ -117,7 +121,7 @@ async fn a_living_chain_is_not_sealed() {
     };
     let why = bench.refused(forced).await;
     assert_eq!(why, "veto_decided", "a forced seal obeys the veto");
-    assert_eq!(bench.runner.validator.driver().sealed(), None);
+    assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
     decided(&mut bench, None);
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
     assert_eq!(answer.veto, None);
@@ -142,7 +146,7 @@ async fn a_seal_outlives_the_process() {
         .keep(&bench.runner.data, promised)
         .unwrap();
     bench = Box::pin(bench.restarted()).await;
-    assert_eq!(bench.runner.validator.driver().sealed(), None);
+    assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
     let answer = bench.obeyed(seal(ballot(1), OLD)).await;
     let statement = answer.statement.unwrap();
     let sets = bench.runner.chain.sets();
@@ -157,7 +161,7 @@ async fn a_seal_outlives_the_process() {
     // After the seal: it is known at once, also where a veto would stand against a new one.
     bench = Box::pin(bench.restarted()).await;
     bench.runner.start = std::time::Instant::now();
-    assert_eq!(bench.runner.validator.driver().sealed(), Some(OLD));
+    assert_eq!(bench.runner.validator.driver().sealed_epoch(), Some(OLD));
     assert_eq!(bench.book().sealed, Some(OLD));
     assert_eq!(bench.runner.status.borrow().sealed, Some(OLD));
     let again = bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
@@ -166,7 +170,7 @@ async fn a_seal_outlives_the_process() {
         let (from, vote) = (key(peer).public(), None);
         bench.input(testimony(from, vote)).await;
     }
-    bench.input(Input::Work(true)).await;
+    bench.input(Input::HasWork(true)).await;
     assert!(!bench.runner.status.borrow().voting);
     assert_eq!(bench.runner.validator.driver().round(), None);
 }
@@ -195,7 +199,7 @@ async fn a_node_that_cannot_answer_for_its_votes_is_no_survivor() {
     assert_eq!(why, "unfit_lost_seal");
     assert!(bench.book().unfit, "and it says so");
     assert!(bench.runner.status.borrow().unfit.is_some());
-    assert_eq!(bench.runner.validator.driver().sealed(), None);
+    assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
 }
 
 #[tokio::test]
@@ -279,7 +283,7 @@ async fn a_recovery_without_a_lock_from_meeting_to_record() {
     assert_eq!(bench.runner.validator.driver().height(), Some(Height(1)));
     assert_eq!(bench.runner.status.borrow().epoch, Epoch(1));
     assert_eq!(
-        bench.runner.validator.driver().sealed(),
+        bench.runner.validator.driver().sealed_epoch(),
         Some(OLD),
         "and is no hindrance"
     );
@@ -288,7 +292,7 @@ async fn a_recovery_without_a_lock_from_meeting_to_record() {
         let (from, vote) = (key(peer).public(), None);
         bench.input(testimony(from, vote)).await;
     }
-    assert!(bench.runner.validator.driver().votes());
+    assert!(bench.runner.validator.driver().is_voter());
     bench.obeyed(order.clone()).await;
     // A request about the old epoch is answered with the record.
     for old in [
@@ -300,7 +304,7 @@ async fn a_recovery_without_a_lock_from_meeting_to_record() {
         assert_eq!(answer.outcome.unwrap_err().code(), "superseded");
         let said = answer.recovery.unwrap();
         assert_eq!(said.record.as_deref(), Some(&record));
-        assert!(said.statement.is_none() && said.survey.is_none());
+        assert!(said.statement.is_none() && said.seal_preview.is_none());
     }
     assert!(bench.book().seals.contains_key(&bench.key.public()));
     // And after a restart.
@@ -475,7 +479,7 @@ async fn two_records_of_one_number_are_reported() {
         .await;
     assert_eq!(why, "second_record");
     let status = bench.runner.status.borrow().clone();
-    let authority = bench.runner.chain.spec().authorities.first;
+    let authority = bench.runner.chain.spec().authorities.genesis_key;
     assert!(status.misbehaving.iter().eq(&authority), "{status:?}");
     let validators = &bench.runner.chain.head().validators;
     assert_eq!(validators.record_hash(), in_force, "the first one stays");

@@ -8,7 +8,7 @@ use axolotl_chain::{Activated, GenesisState, Head, RawBlock, RecordError, Reject
 use axolotl_common::{
     EpochRecord, Height, SignedRecord,
     membership::RecordKind,
-    recovery::{Ballot, Misplaced, RestartFault, Void},
+    recovery::{Ballot, InvalidRecord, RecordRejection, RestartFault},
 };
 use axolotl_ledger::{Tx, Unlimited};
 use axolotl_network::SyncBlock;
@@ -115,7 +115,7 @@ impl Worker {
         let (height, chain) = (sync_block.height(), self.chain.clone());
         let leaves_living_chain = |record| self.has_decided && self.is_restart_alone(record);
         if height == self.next_height() && sync_block.records.iter().any(leaves_living_chain) {
-            let why = Void::from(RestartFault::ChainGoesOn).into();
+            let why = InvalidRecord::from(RestartFault::ChainHasContinued).into();
             return Ok(Err(Rejection::Record { height, why }.into()));
         }
         let raw = RawBlock {
@@ -129,7 +129,7 @@ impl Worker {
         };
         match chain.importer().apply(&raw, execute)? {
             Err(Rejection::Record {
-                why: Misplaced::Conflict(why),
+                why: RecordRejection::Conflict(why),
                 ..
             }) => Err(EngineError::Conflict(ChainConflict::Blocks(why))),
             applied => Ok(applied
@@ -142,7 +142,7 @@ impl Worker {
     /// chain for such a record.
     fn is_restart_alone(&self, record: &SignedRecord) -> bool {
         let authorities = &self.chain.spec().authorities;
-        record.record.kind == RecordKind::Restart && authorities.offline.is_none()
+        record.record.kind == RecordKind::Restart && authorities.offline_keys.is_none()
     }
 
     /// Activates a record. A conflict and a failing store are fatal; the inner error covers all other
@@ -152,7 +152,7 @@ impl Worker {
         record: &SignedRecord,
         block: Option<&[u8]>,
         mined: &mut Vec<Tx>,
-    ) -> Result<Result<Activated, Misplaced>, EngineError> {
+    ) -> Result<Result<Activated, RecordRejection>, EngineError> {
         match self.chain.recovery().activate(record, block) {
             Ok(activated) => {
                 if let Activated::Now {
@@ -163,10 +163,10 @@ impl Worker {
                 }
                 Ok(Ok(activated))
             }
-            Err(RecordError::Misplaced(Misplaced::Conflict(why))) => {
+            Err(RecordError::Rejected(RecordRejection::Conflict(why))) => {
                 Err(EngineError::Conflict(ChainConflict::Blocks(why)))
             }
-            Err(RecordError::Misplaced(why)) => Ok(Err(why)),
+            Err(RecordError::Rejected(why)) => Ok(Err(why)),
             Err(RecordError::Storage(error)) => Err(error.into()),
         }
     }
@@ -175,7 +175,7 @@ impl Worker {
         &mut self,
         record: &SignedRecord,
         block: Option<&[u8]>,
-        reply: oneshot::Sender<Result<Activated, Misplaced>>,
+        reply: oneshot::Sender<Result<Activated, RecordRejection>>,
     ) -> Result<(), EngineError> {
         let (before, mut mined) = (self.chain.head(), Vec::new());
         let outcome = self.activate(record, block, &mut mined)?;
@@ -191,14 +191,14 @@ impl Worker {
         ballot: Ballot,
         draft: &EpochRecord,
         block: Option<&[u8]>,
-        reply: oneshot::Sender<Result<(), Misplaced>>,
+        reply: oneshot::Sender<Result<(), RecordRejection>>,
     ) -> Result<(), EngineError> {
         let outcome = match self.chain.recovery().stage(ballot, draft, block) {
             Err(RecordError::Storage(error)) => return Err(error.into()),
-            Err(RecordError::Misplaced(why)) => Err(why),
+            Err(RecordError::Rejected(why)) => Err(why),
             Ok(()) => Ok(()),
         };
-        if let Err(Misplaced::Block(why)) = &outcome {
+        if let Err(RecordRejection::AdoptedBlock(why)) = &outcome {
             tracing::error!(epoch = %draft.number, %why, "the block to be adopted is invalid");
         }
         if reply.send(outcome).is_err() {

@@ -228,7 +228,7 @@ fn a_proposed_block_is_judged() {
         assert!(world.check(Height(1), block, &bytes).is_ok());
         match world.answers.try_recv() {
             Ok(Done::Checked { verdict, .. }) => {
-                assert_eq!(verdict == Verdict::Valid, valid, "{verdict:?}");
+                assert_eq!(verdict == ExecutionVerdict::Valid, valid, "{verdict:?}");
             }
             _ => panic!("no judgement"),
         }
@@ -244,7 +244,7 @@ fn a_proposer_whose_clock_is_an_hour_ahead_is_voted_against() {
     assert!(world.check(Height(1), hash, &bytes).is_ok());
     match world.answers.try_recv() {
         Ok(Done::Checked {
-            verdict: Verdict::NotYet,
+            verdict: ExecutionVerdict::NotYet,
             ..
         }) => {}
         _ => panic!("it was not put off"),
@@ -262,7 +262,7 @@ fn a_proposer_whose_clock_is_an_hour_ahead_is_voted_against() {
     assert!(matches!(
         world.answers.try_recv(),
         Ok(Done::Checked {
-            verdict: Verdict::Valid,
+            verdict: ExecutionVerdict::Valid,
             ..
         })
     ));
@@ -291,7 +291,10 @@ fn a_head_in_the_future_admits_its_own_time_and_no_later_one() {
     let later = grow(&other, 1, far + 1).remove(0);
     let blocks = world.blocks.clone();
     assert_eq!(world.apply(&blocks[..1]).ok(), Some(Height(1)));
-    for (block, expected) in [(&later, Verdict::NotYet), (&blocks[1], Verdict::Valid)] {
+    for (block, expected) in [
+        (&later, ExecutionVerdict::NotYet),
+        (&blocks[1], ExecutionVerdict::Valid),
+    ] {
         while world.answers.try_recv().is_ok() {}
         let hash = block.proof.block().unwrap();
         assert!(world.check(Height(2), hash, &block.block).is_ok());
@@ -311,7 +314,7 @@ fn a_proposer_whose_clock_is_an_hour_behind_is_no_trouble() {
         assert!(matches!(
             world.answers.try_recv(),
             Ok(Done::Checked {
-                verdict: Verdict::Valid,
+                verdict: ExecutionVerdict::Valid,
                 ..
             })
         ));
@@ -383,9 +386,9 @@ fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
     let most = 62_914_466 - 96 - 32;
     let limited = Some(Instant::now() + Duration::from_secs(60));
     for (data, deadline, expected) in [
-        (most, limited, Verdict::Valid),
-        (most + 1, limited, Verdict::NotYet),
-        (most + 1, None, Verdict::Valid),
+        (most, limited, ExecutionVerdict::Valid),
+        (most + 1, limited, ExecutionVerdict::NotYet),
+        (most + 1, None, ExecutionVerdict::Valid),
     ] {
         let log =
             alloy_primitives::Log::new_unchecked(Address::ZERO, Vec::new(), vec![0u8; data].into());

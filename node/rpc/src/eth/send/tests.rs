@@ -17,7 +17,7 @@ fn admission_times_out_only_behind_the_first_burst() {
         let deadline = CallDeadline::at(std::time::Instant::now() + Duration::from_secs(3_600));
         let call = RpcCall::new(&fixture.rpc(), Caller::default(), deadline);
         // Leaves two permits: the first transaction outbids an empty pool, so only the second depends on its permit.
-        call.burst_permits.forget_permits(BURST - 2);
+        call.burst_permits.forget_permits(BURST_TRANSACTIONS - 2);
         let to = TxKind::Call(Address::repeat_byte(7));
         let raws = [(); 3].map(|()| fixture.sign(to, 1, Bytes::new()));
 

@@ -32,7 +32,9 @@ fn form(file: &TemplateFile) -> GenesisDocument {
         public_key: PublicKey([2; 32]),
         volume_id: VolumeId([2; 16]),
     };
-    let formed = file.template.form(&[validator], &PublicKey([3; 32]), NOW);
+    let formed = file
+        .template
+        .build_genesis(&[validator], &PublicKey([3; 32]), NOW);
     formed.unwrap()
 }
 

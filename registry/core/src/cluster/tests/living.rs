@@ -433,7 +433,7 @@ fn the_namesake_of_a_running_validator_gets_no_seat() {
         beat(&mut state, AT, i, 100);
     }
     for (name, candidates) in [(9, 1), (5, 0)] {
-        let mut record = document.epoch();
+        let mut record = document.first_epoch_record();
         record.members[3].node_id = NodeId::numbered(name);
         let signed = record.sign(&document.chain(), &key(99));
         state

@@ -43,10 +43,12 @@ impl ArchiveLag {
     pub(crate) fn report(&mut self, at: Moment, head: Height, progress: ArchiveProgress) {
         // Only a report about the same archive shows that its mark is gone.
         if let Some(archive) = progress.archive {
-            let elsewhere = self.disowned.filter(|(place, _)| *place != archive.place);
+            let elsewhere = self
+                .disowned
+                .filter(|(place, _)| *place != archive.location_hash);
             let here = progress
                 .disowned_timeline
-                .map(|timeline| (archive.place, timeline));
+                .map(|timeline| (archive.location_hash, timeline));
             self.disowned = here.or(elsewhere);
         }
 

@@ -255,7 +255,10 @@ pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatu
 
 /// Handles a report of an archiver: where its archive ends, which the kernel takes as evidence, or what it has added.
 pub(crate) fn note_progress(cluster: &mut Cluster, progress: ArchiveProgress, out: &mut Output) {
-    match (cluster.kernel.membership.chain(), progress.found.clone()) {
+    match (
+        cluster.kernel.membership.chain(),
+        progress.archive_end.clone(),
+    ) {
         (Some(chain), Some(end)) => {
             cluster
                 .kernel
@@ -264,7 +267,7 @@ pub(crate) fn note_progress(cluster: &mut Cluster, progress: ArchiveProgress, ou
             cluster
                 .kernel
                 .archives
-                .report(progress.archive.map(|archive| archive.place), end);
+                .report(progress.archive.map(|archive| archive.location_hash), end);
             if let Some(timeline) = progress.growing_timeline {
                 cluster.kernel.archives.refuse_disown(timeline);
             }

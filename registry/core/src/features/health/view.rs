@@ -119,14 +119,17 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
         ZoneStatus {
             zone: zone.cloned(),
             validators,
-            left: forecast.voting,
+            voters_outside: forecast.voting,
             loss: forecast.loss,
             reasons: forecast.reasons(),
         }
     });
     let zones: Vec<ZoneStatus> = zones.collect();
     let mut left = observed.voting();
-    let mut largest: Vec<usize> = zones.iter().map(|zone| left - zone.left).collect();
+    let mut largest: Vec<usize> = zones
+        .iter()
+        .map(|zone| left - zone.voters_outside)
+        .collect();
     largest.sort_unstable_by_key(|voting| Reverse(*voting));
     let keeps_quorum = |lost: &usize| {
         left -= lost;

@@ -479,7 +479,7 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     let needed = state
         .rules
         .trust
-        .survivors(rule, validators)
+        .required_survivors(rule, validators)
         .max(enforced.enforced_survivors(rule, validators));
     let never = [state.rules.trust, enforced].contains(&FaultModel::Byzantine)
         && needed >= rule.quorum(validators);

@@ -40,7 +40,7 @@ pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
 /// Returns the blocks from its oldest on that a node cannot serve. Earlier releases name only the lowest damaged one.
 fn gaps(beat: &Heartbeat) -> BlockRanges {
     let damaged = beat.damage.and_then(|damage| damage.block);
-    beat.gaps.with(&damaged.into_iter().collect())
+    beat.gaps.union(&damaged.into_iter().collect())
 }
 
 /// Returns a node with its blocks, if it runs and they count.
@@ -86,9 +86,9 @@ pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     let mut intact = Copies::default();
     for Holder { node, beat, blocks } in holders(state, now) {
         let reached = BlockRanges::of(Height(0), beat.height);
-        intact.add(node, blocks.within(&reached));
+        intact.add(node, blocks.intersection(&reached));
         if beat.damage.is_some_and(|damage| damage.block.is_some()) {
-            damaged = damaged.with(&gaps(beat).within(&reached));
+            damaged = damaged.union(&gaps(beat).intersection(&reached));
         }
     }
 
@@ -153,7 +153,7 @@ impl<'a> Census<'a> {
 
     /// Returns the unserved blocks that a running node would take from a reader.
     pub(crate) fn awaited(&self) -> BlockRanges {
-        self.unserved().within(&self.fetchable)
+        self.unserved().intersection(&self.fetchable)
     }
 
     /// Whether a node runs, and its blocks count.
@@ -174,7 +174,7 @@ impl<'a> Census<'a> {
     pub(crate) fn damaged(&self) -> BlockRanges {
         let beats = self.holders.iter().map(|holder| holder.beat);
         let damaged = beats.filter(|beat| beat.damage.is_some_and(|damage| damage.block.is_some()));
-        damaged.fold(BlockRanges::default(), |all, beat| all.with(&gaps(beat)))
+        damaged.fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
     }
 
     /// Returns the served blocks that have too few lasting copies, and how many they should have. Nodes that prune by their
@@ -190,6 +190,9 @@ impl<'a> Census<'a> {
         let needed = serving::copies_needed(self.state).min(lasting.len());
 
         let served = self.wanted.without(&self.unserved());
-        (of(lasting.into_iter()).scarce(&served, needed), needed)
+        (
+            of(lasting.into_iter()).under_replicated(&served, needed),
+            needed,
+        )
     }
 }

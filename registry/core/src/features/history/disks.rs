@@ -298,9 +298,9 @@ fn over_budget(nodes: &[&Node]) -> Option<DiskWarning> {
     let budgets = nodes
         .iter()
         .filter_map(|node| Some((node.budget()?, &node.record.label)));
-    let over =
-        budgets.filter(|(budget, _)| budget.excess() > budget.limit_bytes / BUDGET_SLACK_PART);
-    let (budget, node) = over.max_by_key(|(budget, _)| budget.excess())?;
+    let over = budgets
+        .filter(|(budget, _)| budget.excess_bytes() > budget.limit_bytes / BUDGET_SLACK_PART);
+    let (budget, node) = over.max_by_key(|(budget, _)| budget.excess_bytes())?;
     Some(DiskWarning::OverBudget {
         node: node.clone(),
         used_mib: budget.used_bytes >> 20,

@@ -210,7 +210,7 @@ impl Floor {
 /// store does.
 pub(crate) fn shown(cluster: &Cluster) -> Option<HistoryFloor> {
     let first = cluster.kernel.membership.origin().first_block();
-    let given_up = cluster.restoration.accepted().around(first);
+    let given_up = cluster.restoration.accepted().range_containing(first);
     let oldest = given_up.map_or(first, |blocks| Height(blocks.end().saturating_add(1)));
 
     cluster.floor.of_chain(oldest)

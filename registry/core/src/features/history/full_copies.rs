@@ -48,7 +48,9 @@ pub(crate) fn wanted(state: &KernelState) -> usize {
 pub(crate) fn are_needed(state: &KernelState) -> bool {
     let mut nodes = state.nodes.all().values();
     nodes.any(|node| {
-        node.budget().is_some_and(|budget| budget.is_tight()) && state.is_trusted(&node.record)
+        node.budget()
+            .is_some_and(|budget| budget.is_nearly_used_up())
+            && state.is_trusted(&node.record)
     })
 }
 
@@ -90,7 +92,7 @@ pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         let beat = node.live.beat.as_ref();
         let holds = beat.is_some_and(|(_, beat)| {
-            origin.holds_all(beat.oldest) && beat.height > origin.height()
+            origin.is_history_complete(beat.oldest) && beat.height > origin.height()
         });
         holds && state.is_trusted(&node.record)
     })
@@ -99,7 +101,7 @@ pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
 /// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
 fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> bool {
     // An archive's size includes old states, so it is a bound only for a node that has to backfill.
-    let backfills = !state.membership.origin().holds_all(beat.oldest);
+    let backfills = !state.membership.origin().is_history_complete(beat.oldest);
     let is_comparable =
         |copy: &&Node| (!copy.record.archive || backfills) && state.is_trusted(&copy.record);
     let copies = state.nodes.all().values().filter(is_comparable);
@@ -190,7 +192,7 @@ pub(crate) fn complete<'a>(state: &'a KernelState, verdicts: &Verdicts) -> Vec<(
 
         // The permit ends at the head of the lowest copy, so one that is behind counts too.
         let above_head = BlockRanges::of(beat.height.next(), HEAD);
-        counts.then(|| ((node, beat.height), claimed(state, beat).with(&above_head)))
+        counts.then(|| ((node, beat.height), claimed(state, beat).union(&above_head)))
     };
     let promised: Copies<_> = state.nodes.all().values().filter_map(promised).collect();
 

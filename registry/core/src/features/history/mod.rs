@@ -73,7 +73,7 @@ pub(crate) fn review(
     };
     let order = match history.budget {
         _ if node.record.full_copy => Some(Directive::KeepHistory),
-        Some(budget) if budget.excess() > 0 => full_copies::permit(state, &verdicts, now),
+        Some(budget) if budget.excess_bytes() > 0 => full_copies::permit(state, &verdicts, now),
         _ => None,
     };
     if let Some(order) = order {

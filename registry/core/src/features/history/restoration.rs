@@ -196,12 +196,12 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
         .map(|offer| offer.holds.as_ref().unwrap_or(&any));
     let available = offered.chain(disks.iter().map(in_disk));
     let stored: BlockRanges = available.cloned().collect();
-    let mut restorable = stored.within(&census.awaited());
+    let mut restorable = stored.intersection(&census.awaited());
     // A block is proven by the one above it, so nothing below a lost block can be added.
     if let Some(broken) = census.below_all().without(&restorable).last() {
         restorable = restorable.without(&BlockRanges::of(Height(0), broken));
     }
-    disks.retain(|node| !in_disk(node).within(&restorable).is_empty());
+    disks.retain(|node| !in_disk(node).intersection(&restorable).is_empty());
     disks.sort_by_key(|node| {
         restorable
             .last()
@@ -301,7 +301,7 @@ pub(crate) fn offer(
     let state = &cluster.kernel;
     let damaged = copies::unrepairable(state, now);
     let awaited = match Census::of(cluster, &state.verdicts(now), now) {
-        Some(census) => census.awaited().with(&damaged),
+        Some(census) => census.awaited().union(&damaged),
         None if damaged.is_empty() => return None,
         None => damaged,
     };
@@ -316,7 +316,7 @@ pub(crate) fn offer(
     let before = own.offers.remove(&offer.reader);
     // An offer without blocks counts only from a reader that has shown some, and is now busy reading them.
     let is_void = match &offer.holds {
-        Some(holds) => missing.within(holds).is_empty(),
+        Some(holds) => missing.intersection(holds).is_empty(),
         None => missing.is_empty() || before.is_none(),
     };
     if !is_void && own.offers.len() < MAX_OFFERS {
@@ -378,7 +378,7 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) {
         let chain = BlockRanges::of(state.membership.origin().first_block(), HEAD);
         let absent = chain.without(&BlockRanges::of(beat.oldest, HEAD));
         accepted = AcceptedLoss {
-            blocks: accepted.blocks.with(&absent).with(&beat.gaps),
+            blocks: accepted.blocks.union(&absent).union(&beat.gaps),
             restart,
         };
         cluster.floor.set_loss_presumed(true, out);
@@ -431,13 +431,13 @@ pub(crate) fn accept_loss(
     let now = out.at.now;
     let verdicts = cluster.kernel.verdicts(now);
     let census = Census::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
-    let blocks = census.unserved().within(blocks);
+    let blocks = census.unserved().intersection(blocks);
     if blocks.is_empty() {
         return Err(CallRefusal::NothingMissing);
     }
 
     let accepted = AcceptedLoss {
-        blocks: cluster.restoration.accepted().with(&blocks),
+        blocks: cluster.restoration.accepted().union(&blocks),
         ..cluster.restoration.accepted
     };
 

@@ -160,7 +160,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     else {
         return Vec::new();
     };
-    let known = own.accepted().with(&census.damaged());
+    let known = own.accepted().union(&census.damaged());
     let outlook = restoration::outlook(cluster, &census, now);
     let (mut lost, mut restoring) = (
         outlook.lost.without(&known),
@@ -168,7 +168,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     );
     let has_stalled = !restoring.is_empty() && own.has_stalled(now);
     if has_stalled {
-        lost = lost.with(&std::mem::take(&mut restoring));
+        lost = lost.union(&std::mem::take(&mut restoring));
     }
     let mut warnings = Vec::new();
     if !lost.is_empty() {
@@ -178,7 +178,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
                 "a stored copy is offered, but no node takes it: see their logs",
             )
         });
-        let archived = lost.within(&restoration::archived(cluster, now));
+        let archived = lost.intersection(&restoration::archived(cluster, now));
         let of_archiver = archiver_failure(cluster, now).filter(|_| !archived.is_empty());
         warnings.push(HistoryWarning::HistoryMissing {
             nodes: to_start(cluster, &census, &lost),
@@ -247,12 +247,12 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
             .as_ref()
             .and_then(|instance| cluster.restoration.found_in(instance));
         let reported = node.live.beat.as_ref().map(|(_, beat)| {
-            copies::claimed(state, beat).within(&BlockRanges::of(Height(0), beat.height))
+            copies::claimed(state, beat).intersection(&BlockRanges::of(Height(0), beat.height))
         });
         let holds = found
             .cloned()
             .or(reported)
-            .map(|held| !held.within(blocks).is_empty());
+            .map(|held| !held.intersection(blocks).is_empty());
         let may_help =
             was_trusted && !runs && !node.has_lost_data() && record.superseded_by.is_none();
         let depth = Reverse(cluster.floor.depth_of(&record.public_key));

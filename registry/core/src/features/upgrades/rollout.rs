@@ -185,7 +185,7 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
     let is_repair = cluster.upgrades.began_in_halt()
         || !upgrade.revived.is_empty()
         || upgrade.phase == UpgradePhase::RollingBack
-        || down.iter().filter(is_broken).count() >= chain.validators.blocking();
+        || down.iter().filter(is_broken).count() >= chain.validators.blocking_minority();
     if !is_repair || mutant!(RevivalNeedsQuorum) {
         return Vec::new();
     }
@@ -249,7 +249,7 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
         };
         Some((label.clone(), why))
     });
-    failing.nth(state.membership.chain()?.validators.blocking() - 1)
+    failing.nth(state.membership.chain()?.validators.blocking_minority() - 1)
 }
 
 /// Whether the previous release has cost the quorum, so that a rollback would repair nothing.
@@ -263,7 +263,7 @@ pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: N
         || state
             .membership
             .chain()
-            .is_some_and(|chain| failing.count() >= chain.validators.blocking())
+            .is_some_and(|chain| failing.count() >= chain.validators.blocking_minority())
 }
 
 fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnStage {

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use axolotl_common::registry_api::{NODE_TIMEOUT_S, Notice, UpgradePhase, UpgradeRequest};
+use axolotl_common::registry_api::{DEFAULT_NODE_TIMEOUT_S, Notice, UpgradePhase, UpgradeRequest};
 use serde::Serialize;
 
 use super::{steps::Upgrader, types::SeenReleases};
@@ -121,7 +121,7 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
         release: release.clone(),
         max_unavailable: 1,
         allow_stop: false,
-        node_timeout_s: NODE_TIMEOUT_S,
+        node_timeout_s: DEFAULT_NODE_TIMEOUT_S,
     };
     let event = upgrader.begin(&request, release)?;
     upgrader.event(event);

@@ -144,13 +144,13 @@ fn archive_moves_on(site: &mut Site<'_>) {
     let end = ArchiveEnd {
         timeline: Epoch(0),
         certificate: None,
-        frontier: Some(Frontier::new(LATER, Height(9)).on(LATER)),
+        frontier: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
         validators: Vec::new(),
-        last: None,
+        frontier_certificate: None,
         fork: None,
     };
     let progress = ArchiveProgress {
-        found: Some(end),
+        archive_end: Some(end),
         ..ArchiveProgress::default()
     };
     site.input(|core, at| core.backups().report_archive_progress(at, progress));
@@ -183,7 +183,7 @@ fn a_restarted_registry_releases_nobody_before_it_has_read_its_archive() {
     assert!(ask(&mut site, signed(1, FRESH)).unwrap().held);
 
     let progress = ArchiveProgress {
-        found: Some(serde_json::from_value(json!({ "timeline": 0 })).unwrap()),
+        archive_end: Some(serde_json::from_value(json!({ "timeline": 0 })).unwrap()),
         ..ArchiveProgress::default()
     };
     site.input(|core, at| core.backups().report_archive_progress(at, progress));

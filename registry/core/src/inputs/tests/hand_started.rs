@@ -102,7 +102,7 @@ impl<'a> Site<'a> {
             .input(|core, at| core.nodes().poll_directives(at, &stream, Sent::default()))
             .unwrap();
         let recovery = RecoveryAnswer {
-            met: self.core().registry_start(),
+            newest_registry_start: self.core().registry_start(),
             ..RecoveryAnswer::default()
         };
         let answer = ControlAnswer {

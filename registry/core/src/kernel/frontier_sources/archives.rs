@@ -5,7 +5,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Frontier, Gap, Hash, Height, PublicKey, registry_api::ArchiveEnd,
+    CommitCertificate, Epoch, Frontier, FrontierGap, Hash, Height, PublicKey,
+    registry_api::ArchiveEnd,
 };
 
 use crate::{Now, kernel::membership::chain::TrackedChain, mutant};
@@ -121,7 +122,7 @@ impl Archives {
                 end.fork.is_some() || (is_later(one) && end.timeline == chain.timeline())
             });
             first.into_iter().chain(
-                end.last
+                end.frontier_certificate
                     .as_ref()
                     .filter(is_later)
                     .filter(|_| !mutant!(ArchivedHeadWithheld)),
@@ -138,7 +139,11 @@ pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -
     };
     end.frontier.is_some_and(|archived| {
         // This store's own change is under way. The old validators may still be needed to complete it.
-        let is_pending = end.last.is_none() && chain.records.contains_key(&archived.epoch);
-        matches!(archived.compare(&copy), Gap::Epoch | Gap::Timeline) && !is_pending
+        let is_pending =
+            end.frontier_certificate.is_none() && chain.records.contains_key(&archived.epoch);
+        matches!(
+            archived.compare(&copy),
+            FrontierGap::Epoch | FrontierGap::Timeline
+        ) && !is_pending
     })
 }

@@ -9,7 +9,8 @@ use std::{
 };
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Frontier, FrontierProofs, Gap, PublicKey, membership::RecordKind,
+    CommitCertificate, Epoch, Frontier, FrontierGap, FrontierProofs, PublicKey,
+    membership::RecordKind,
 };
 
 use crate::{
@@ -233,15 +234,16 @@ impl Certificates {
     /// Compares a node's head with what is known of its epoch.
     fn judge(&self, chain: &TrackedChain, head: &CommitCertificate) -> Option<Contradiction> {
         let (epoch, timeline) = (head.epoch, chain.timeline());
-        let copy = Frontier::from(head).on(timeline);
-        let contradicts = |known: Frontier| known.on(timeline).compare(&copy) == Gap::Fork;
+        let copy = Frontier::from(head).with_timeline(timeline);
+        let contradicts =
+            |known: Frontier| known.with_timeline(timeline).compare(&copy) == FrontierGap::Fork;
         let later = chain
             .records
             .range(epoch..)
             .map(|(_, signed)| &signed.record);
         let recovered = later
             .take_while(|record| record.number <= chain.validators.epoch())
-            .filter(|record| record.number > epoch && record.kind.stands_alone())
+            .filter(|record| record.number > epoch && record.kind.takes_effect_between_blocks())
             .find(|record| contradicts(Frontier::new(record.number, record.base_height)));
         if recovered.is_some_and(|record| record.kind != RecordKind::Recovery) {
             return Some(Contradiction::Abandoned);

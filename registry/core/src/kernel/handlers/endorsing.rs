@@ -49,7 +49,7 @@ fn signer<'a>(
 ) -> Result<(&'a Ownership, &'a Owner), OwnerRefusal> {
     chain.ownerships().next().ok_or(OwnerRefusal::NoOwners)?;
     let mut ownerships = chain.ownerships();
-    let found = ownerships.find_map(|ownership| Some((ownership, ownership.owner_with(key)?)));
+    let found = ownerships.find_map(|ownership| Some((ownership, ownership.owner_with_key(key)?)));
     found.ok_or(OwnerRefusal::UnknownKey)
 }
 

@@ -34,10 +34,10 @@ pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
         });
     let idle_ms = state
         .params(chain)
-        .seen_from(head.next())
+        .as_of(head.next())
         .in_force
         .empty_block_interval_ms;
-    let limit = chain.document.axolotl().timing.halted_after(idle_ms);
+    let limit = chain.document.axolotl().timing.halt_threshold(idle_ms);
     let origin = chain.document.origin();
     let seen = HeadReports {
         origin,

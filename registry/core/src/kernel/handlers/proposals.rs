@@ -5,7 +5,7 @@
 
 use axolotl_common::{
     Epoch, ForkChange, ParamsChange, SignedRecord, owners::check_succession, params::ParamsRequest,
-    proposal::Motion, registry_api::OwnerChange,
+    proposal::ProposedChange, registry_api::OwnerChange,
 };
 
 use crate::{
@@ -47,7 +47,7 @@ impl Proposer<'_> {
             || chain
                 .pending
                 .as_ref()
-                .is_some_and(|signed| signed.record.kind.stands_alone());
+                .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
         if recovers || chain.unsigned().is_some() {
             return Err(CallRefusal::ValidatorsChange);
         }
@@ -55,13 +55,13 @@ impl Proposer<'_> {
     }
 
     /// Returns the number of the open proposal, if it has this motion.
-    fn repeated(&self, motion: &Motion) -> Option<Epoch> {
+    fn repeated(&self, motion: &ProposedChange) -> Option<Epoch> {
         let open = self.state.membership.chain()?.open_proposal()?;
         (open.motion == motion).then(|| open.epoch())
     }
 
     /// Returns the motion that a withdrawal is about: of the live proposal, or of the one that is being withdrawn already.
-    fn withdrawable(&self) -> Option<&Motion> {
+    fn withdrawable(&self) -> Option<&ProposedChange> {
         let mut proposals = self.state.membership.chain()?.proposals();
         let newest = proposals.next()?;
         let meant = if newest.is_alive() {
@@ -89,7 +89,7 @@ impl Proposer<'_> {
                 return Err(OwnerRefusal::Unchanged.into());
             }
             OwnerChange::Withdraw => self.sign_rules(
-                &Motion::WITHDRAWAL,
+                &ProposedChange::WITHDRAWAL,
                 &SeatChange::Params {
                     change: ParamsChange::Withdraw,
                 },
@@ -115,7 +115,10 @@ impl Proposer<'_> {
                 let has_seats = chain
                     .ownerships()
                     .any(|proposed| proposed.seats == first.seats);
-                if let Some(epoch) = self.repeated(&Motion::from(&first)).filter(|_| has_seats) {
+                if let Some(epoch) = self
+                    .repeated(&ProposedChange::from(&first))
+                    .filter(|_| has_seats)
+                {
                     return Ok(epoch);
                 }
                 (members, first)
@@ -123,7 +126,7 @@ impl Proposer<'_> {
             (_, None) => return Err(OwnerRefusal::NoOwners.into()),
             (_, Some(old)) => {
                 let (shares, fault_model) = roster::wanted(old, change)?;
-                if let Some(epoch) = self.repeated(&Motion::Owners {
+                if let Some(epoch) = self.repeated(&ProposedChange::Owners {
                     shares: shares.clone(),
                     fault_model,
                 }) {
@@ -149,14 +152,14 @@ impl Proposer<'_> {
         if change == ForkChange::Cancel
             && matches!(
                 self.withdrawable(),
-                Some(Motion::Fork(ForkChange::Activate(_)))
+                Some(ProposedChange::Fork(ForkChange::Activate(_)))
             )
         {
             return self.change_params(ParamsChange::Withdraw);
         }
         let why = SeatChange::Fork { change };
         Ok(ClusterEvent::EpochSigned {
-            epoch: self.sign_rules(&Motion::Fork(change), &why)?,
+            epoch: self.sign_rules(&ProposedChange::Fork(change), &why)?,
             why,
         })
     }
@@ -170,7 +173,7 @@ impl Proposer<'_> {
         let is_supported =
             rule_changes::lacking(self.state, chain, |versions| !versions.charter).is_empty();
         if chain.is_governed() && (is_supported || self.state.params(chain).newest().permissions) {
-            request.values.administrators = request.values.roles();
+            request.values.administrators = request.values.administrator_changes();
         }
         self.change_params(ParamsChange::Set(Box::new(request)))
     }
@@ -180,9 +183,9 @@ impl Proposer<'_> {
         let schedule = self
             .state
             .params(self.chain()?)
-            .seen_from(self.state.head(self.out.at.now));
+            .as_of(self.state.head(self.out.at.now));
         self.change_params(match self.withdrawable() {
-            Some(Motion::Params(ParamsChange::Set(_))) if schedule.next.is_none() => {
+            Some(ProposedChange::Params(ParamsChange::Set(_))) if schedule.next.is_none() => {
                 ParamsChange::Withdraw
             }
             _ => schedule.cancellation(),
@@ -191,7 +194,7 @@ impl Proposer<'_> {
 
     fn change_params(&mut self, change: ParamsChange) -> Result<ClusterEvent, CallRefusal> {
         let (motion, why) = (
-            Motion::Params(change.clone()),
+            ProposedChange::Params(change.clone()),
             SeatChange::Params { change },
         );
         Ok(ClusterEvent::EpochSigned {
@@ -200,7 +203,11 @@ impl Proposer<'_> {
         })
     }
 
-    fn sign_rules(&mut self, motion: &Motion, why: &SeatChange) -> Result<Epoch, CallRefusal> {
+    fn sign_rules(
+        &mut self,
+        motion: &ProposedChange,
+        why: &SeatChange,
+    ) -> Result<Epoch, CallRefusal> {
         if let Some(epoch) = self.repeated(motion) {
             return Ok(epoch);
         }
@@ -208,11 +215,11 @@ impl Proposer<'_> {
         rule_changes::check(self.state, why, now)?;
         let chain = self.chain()?;
         let is_replaced = |other: &TrackedProposal<'_>| {
-            *motion == Motion::WITHDRAWAL
+            *motion == ProposedChange::WITHDRAWAL
                 || other.motion == motion
                 || matches!(
                     (motion, other.motion),
-                    (Motion::Params(_), Motion::Params(_))
+                    (ProposedChange::Params(_), ProposedChange::Params(_))
                 )
         };
         let is_due = |other: &TrackedProposal<'_>| {

@@ -8,7 +8,7 @@ use axolotl_common::{
         HealthResponse, Heartbeat, RegisterRequest, RegisterResponse, hold_sign_bytes,
         refusal_sign_bytes,
     },
-    short_form::{Form, SHORT_FORM_VERSION},
+    short_form::{SHORT_FORM_VERSION, SignatureForm},
     tokens::TokenId,
 };
 
@@ -237,10 +237,10 @@ impl Registrar<'_> {
                 template = template.preferring_short_signatures();
             }
         }
-        let document = template.form(&validators, &authority.public(), seconds)?;
+        let document = template.build_genesis(&validators, &authority.public(), seconds)?;
         let chain = document.chain();
-        let record = document.epoch();
-        let form = Form::short_if(document.axolotl().short_signatures);
+        let record = document.first_epoch_record();
+        let form = SignatureForm::short_if(document.axolotl().short_signatures);
         let signature = authority.sign(&record.signable(&chain).bytes(form));
         let record = record.with_signature(signature);
         self.state.membership.form(document, record, self.out);

@@ -3,7 +3,7 @@
 use axolotl_common::{
     Epoch, Fork, NodeId, PublicKey, SignedRecord, Versions,
     membership::RecordKind,
-    recovery::{MAX_COUNTER_STEP, RegistryStart, counters_before},
+    recovery::{MAX_COUNTER_STEP, RegistryStart, max_counter_before_generation},
     registry_api::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_OWNER_CHANGES_BYTES, Notice, PeerEntry,
         RecoveryAnswer, SignedDirective,
@@ -125,7 +125,7 @@ fn is_readable(signed: &SignedRecord, versions: &Versions) -> bool {
             .record
             .ownership
             .as_deref()
-            .is_none_or(|owned| versions.follows(owned))
+            .is_none_or(|owned| versions.supports_ownership(owned))
         && !signed.signature.is_missing()
 }
 
@@ -276,7 +276,10 @@ impl Streams<'_> {
         self.state.nodes.speaks_for(&signed.key, &answer.node_id)?;
         let refusal = answer.refusal;
         notices::check("refusal", refusal.as_ref())?;
-        let survey = answer.recovery.as_ref().and_then(|all| all.survey.as_ref());
+        let survey = answer
+            .recovery
+            .as_ref()
+            .and_then(|all| all.seal_preview.as_ref());
         notices::check("veto", survey.and_then(|survey| survey.veto.as_ref()))?;
         let generation = self.state.generation;
         let starts = &self.recovery.memory().starts;
@@ -309,15 +312,18 @@ impl Streams<'_> {
 /// Whether the starts and ballots that a node reports are possible, given the known ones and the generation of this authority.
 /// A thief of an earlier key may have used every counter of its generation, with any number of attempts.
 fn is_credible(answer: &RecoveryAnswer, known: &[RegistryStart], generation: u64) -> bool {
-    let earlier = counters_before(generation);
+    let earlier = max_counter_before_generation(generation);
     let newest = known
         .iter()
         .map(|start| start.counter)
         .fold(earlier, u64::max);
     let staged = answer.staged.as_ref().map(|staged| staged.ballot);
     let ballots = || answer.promised.into_iter().chain(staged);
-    let mut starts = answer.met.into_iter().chain(ballots().map(|b| b.start));
-    let left = counters_before(generation.saturating_add(1)).saturating_sub(newest);
+    let mut starts = answer
+        .newest_registry_start
+        .into_iter()
+        .chain(ballots().map(|b| b.start));
+    let left = max_counter_before_generation(generation.saturating_add(1)).saturating_sub(newest);
     starts.all(|start| start.counter <= newest + left / MISSED_SHARE)
         && ballots().all(|b| b.attempt <= MAX_ATTEMPTS || b.start.counter <= earlier)
 }

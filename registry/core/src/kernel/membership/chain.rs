@@ -9,10 +9,10 @@ use axolotl_common::{
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
-    owners::{Ownership, complete_charter, deciders},
-    proposal::Motion,
-    recovery::Sets,
-    short_form::Form,
+    owners::{Ownership, complete_charter, deciding_owners},
+    proposal::ProposedChange,
+    recovery::ValidatorSets,
+    short_form::SignatureForm,
 };
 
 use super::{
@@ -52,9 +52,9 @@ pub struct TrackedChain {
     /// Every record that was ever signed, by number; some are void.
     pub records: BTreeMap<Epoch, SignedRecord>,
     /// The validator set of each record.
-    sets: Sets,
+    sets: ValidatorSets,
     /// The motion of each proposal, and the epoch that it succeeds.
-    motions: BTreeMap<Epoch, (Motion, Epoch)>,
+    motions: BTreeMap<Epoch, (ProposedChange, Epoch)>,
     /// The epoch that followed each record which was in force.
     successors: BTreeMap<Hash, Epoch>,
     /// The owners of the epochs up to the one in force.
@@ -180,7 +180,7 @@ impl TrackedChain {
             .sets
             .values()
             .rfind(|old| old.record_hash() == record.record.succeeds);
-        match old.and_then(|old| Some((Motion::of(old, &record.record)?, old.epoch()))) {
+        match old.and_then(|old| Some((ProposedChange::of(old, &record.record)?, old.epoch()))) {
             Some(motion) => self.motions.insert(record.record.number, motion),
             None => self.motions.remove(&record.record.number),
         };
@@ -216,10 +216,10 @@ impl TrackedChain {
         let oldest = first.and_then(|number| self.records.get(&number));
         self.restarted_short = oldest.is_some_and(|signed| {
             let appointed = signed.appointment.as_ref().map(|one| one.key);
-            let key = appointed.or(self.authorities.first);
+            let key = appointed.or(self.authorities.genesis_key);
             signed.record.kind == RecordKind::Restart
                 && key.and_then(|key| signed.form(&self.document.chain(), &key))
-                    == Some(Form::Short)
+                    == Some(SignatureForm::Short)
         });
     }
 
@@ -230,7 +230,7 @@ impl TrackedChain {
 
     /// Returns the bytes of a new record that the authority signs.
     pub fn message_of(&self, record: &EpochRecord) -> Vec<u8> {
-        let form = Form::short_if(self.signs_short() || record.adopts_short_form());
+        let form = SignatureForm::short_if(self.signs_short() || record.enables_short_form());
         record.signable(&self.document.chain()).bytes(form)
     }
 
@@ -261,7 +261,9 @@ impl TrackedChain {
         let mut forks = ForkSchedule::default();
         for (change, height) in changes.into_iter().rev() {
             // The blocks judged it at the height that carried it, which is not on record here.
-            forks = forks.with(change, height, of_genesis).unwrap_or(forks);
+            forks = forks
+                .with_change(change, height, of_genesis)
+                .unwrap_or(forks);
         }
         forks
     }
@@ -275,7 +277,7 @@ impl TrackedChain {
         let first = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
         // Values without a height came with their epoch, whichever block carried the record.
         let apply = |schedule: ParamsSchedule, (_, change): &(Epoch, &ParamsChange)| {
-            schedule.after(change, Height(0))
+            schedule.with_change_unchecked(change, Height(0))
         };
         let last = changes.first().map(|(epoch, _)| *epoch);
         (changes.iter().rev().fold(first, apply), last)
@@ -297,7 +299,7 @@ impl TrackedChain {
         let recovers = self
             .pending
             .as_ref()
-            .is_some_and(|pending| pending.record.kind.stands_alone());
+            .is_some_and(|pending| pending.record.kind.takes_effect_between_blocks());
         let is_tracked = recovers || self.waiting().any(|waiting| waiting.record.number == epoch);
         let open = TrackedProposal {
             signed,
@@ -417,7 +419,7 @@ impl TrackedChain {
     /// Returns the owners in force, then those that are proposed.
     pub fn ownerships(&self) -> impl Iterator<Item = &Ownership> {
         let proposed = self.proposals().take(1).filter(|proposal| {
-            proposal.is_alive() && matches!(proposal.motion, Motion::Owners { .. })
+            proposal.is_alive() && matches!(proposal.motion, ProposedChange::Owners { .. })
         });
         let proposed = proposed.filter_map(|proposal| proposal.signed.record.ownership.as_deref());
         self.validators.ownership().into_iter().chain(proposed)
@@ -427,7 +429,7 @@ impl TrackedChain {
     pub fn bars(&self, node: &PublicKey) -> bool {
         self.validators
             .ownership()
-            .is_some_and(|owned| owned.bars(node, self.tenures.seats.get(node)))
+            .is_some_and(|owned| owned.is_barred(node, self.tenures.seats.get(node)))
     }
 
     /// Returns the pending record if it waits for its signature.
@@ -465,7 +467,7 @@ impl TrackedChain {
             planned: planned.last().or(first),
             first_planned: first,
             signed: signed
-                .filter(|record| record.kind.stands_alone())
+                .filter(|record| record.kind.takes_effect_between_blocks())
                 .map(|record| record.number),
             authorities: &self.authorities,
         }
@@ -476,7 +478,9 @@ impl TrackedChain {
     pub fn newest_recovery(&self) -> Option<&SignedRecord> {
         let records = self.records.range(..=self.validators.epoch());
         let mut records = records.map(|(_, signed)| signed).rev();
-        records.find(|signed| signed.record.kind.stands_alone() && !signed.signature.is_missing())
+        records.find(|signed| {
+            signed.record.kind.takes_effect_between_blocks() && !signed.signature.is_missing()
+        })
     }
 
     /// Returns the ended epochs from one on, each with the record that succeeded it.
@@ -526,7 +530,7 @@ impl TrackedChain {
     /// Whether a recovery brought the epoch in force, and that epoch has finalised nothing up to `head`.
     pub fn awaits_first_block(&self, head: Height) -> bool {
         self.record().is_some_and(|signed| {
-            signed.record.kind.stands_alone() && head <= signed.record.base_height
+            signed.record.kind.takes_effect_between_blocks() && head <= signed.record.base_height
         })
     }
 
@@ -553,7 +557,9 @@ impl TrackedChain {
                 && !awaits_approval
         };
         let pending = self.pending.as_ref().map(|signed| &signed.record);
-        if pending.is_some_and(|pending| pending.kind.stands_alone() || has_them(pending)) {
+        if pending
+            .is_some_and(|pending| pending.kind.takes_effect_between_blocks() || has_them(pending))
+        {
             return None;
         }
         Some(settings.sign(&self.message_of(&record), record))
@@ -580,7 +586,7 @@ impl TrackedChain {
         let ownership = self
             .validators
             .ownership()
-            .map(|owned| Box::new(owned.continued()));
+            .map(|owned| Box::new(owned.for_next_epoch()));
         let record = self.next_record(
             kind,
             self.validators.members().to_vec(),
@@ -645,7 +651,8 @@ impl TrackedChain {
             record.kind,
             RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw)
         ) {
-            let approval = deciders(&self.validators, &record).map_or(0, |_| APPROVAL_BLOCKS);
+            let approval =
+                deciding_owners(&self.validators, &record).map_or(0, |_| APPROVAL_BLOCKS);
             // A proposal that this record replaces may still be carried, and is tracked only while this one is pending.
             let replaced = self
                 .proposals()
@@ -696,7 +703,7 @@ impl TrackedChain {
         let entered = entered.count();
         // A recovery record is in force as soon as it is signed: one node that holds it is enough to
         // continue, and if that node is the last one left, an operator must be able to continue.
-        let enough = match next.kind.stands_alone() {
+        let enough = match next.kind.takes_effect_between_blocks() {
             true => 1,
             false => self.enough(next.members.len()),
         };
@@ -725,7 +732,7 @@ impl TrackedChain {
 
     /// Whether owners or offline keys decide, and not the operator alone.
     pub fn is_governed(&self) -> bool {
-        self.authorities.offline.is_some() || self.validators.ownership().is_some()
+        self.authorities.offline_keys.is_some() || self.validators.ownership().is_some()
     }
 
     /// Returns the keys that may sign this chain's records.

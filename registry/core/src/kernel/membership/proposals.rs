@@ -3,8 +3,8 @@
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::RecordKind,
-    owners::{Ownership, deciders},
-    proposal::{Motion, describe},
+    owners::{Ownership, deciding_owners},
+    proposal::{ProposedChange, describe},
 };
 
 /// What has become of a proposal's record.
@@ -34,7 +34,7 @@ pub struct TrackedProposal<'a> {
     /// The validators that it succeeds.
     pub old: &'a ValidatorSet,
     /// What it asks for.
-    pub motion: &'a Motion,
+    pub motion: &'a ProposedChange,
     /// What has become of it.
     pub fate: ProposalOutcome<'a>,
 }
@@ -52,7 +52,7 @@ impl<'a> TrackedProposal<'a> {
 
     /// Whether it may still take effect, by this record or by one that is issued in its place.
     pub fn is_alive(&self) -> bool {
-        *self.motion != Motion::WITHDRAWAL
+        *self.motion != ProposedChange::WITHDRAWAL
             && matches!(
                 self.fate,
                 ProposalOutcome::Open | ProposalOutcome::Displaced(_)
@@ -61,7 +61,7 @@ impl<'a> TrackedProposal<'a> {
 
     /// Whether owners decide about it, and too few of their approvals are known here. Stored approvals are verified.
     pub fn lacks_owners(&self) -> bool {
-        deciders(self.old, &self.signed.record).is_some_and(|owned| {
+        deciding_owners(self.old, &self.signed.record).is_some_and(|owned| {
             let approving = owned
                 .owners
                 .iter()
@@ -78,7 +78,7 @@ impl<'a> TrackedProposal<'a> {
     pub(super) fn judged(
         self,
         carried: Option<&'a EpochRecord>,
-        next: Option<&Motion>,
+        next: Option<&ProposedChange>,
         is_tracked: bool,
     ) -> Self {
         let record = &self.signed.record;
@@ -103,9 +103,10 @@ impl<'a> TrackedProposal<'a> {
     /// which a void proposal was final.
     fn outlasts(&self, carried: &EpochRecord) -> bool {
         let has_same_owners = || {
-            carried.ownership.as_deref().map(Motion::from) == self.old.ownership().map(Motion::from)
+            carried.ownership.as_deref().map(ProposedChange::from)
+                == self.old.ownership().map(ProposedChange::from)
         };
-        !matches!(self.motion, Motion::Owners { .. })
+        !matches!(self.motion, ProposedChange::Owners { .. })
             || (self.signed.record.charter().is_some() && has_same_owners())
     }
 
@@ -116,6 +117,6 @@ impl<'a> TrackedProposal<'a> {
             && carried.kind == RecordKind::Planned
             && carried.members == self.old.members()
             && carried.ownership.as_deref()
-                == self.old.ownership().map(Ownership::continued).as_ref()
+                == self.old.ownership().map(Ownership::for_next_epoch).as_ref()
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn is_inherited(state: &KernelState, observed: &Observed, replaced: &
     is_archive(state, replaced)
         && observed.recovering.is_none()
         && observed.voting() >= observed.quorum_now()
-        && beats.any(|(_, beat)| state.membership.origin().holds_all(beat.oldest))
+        && beats.any(|(_, beat)| state.membership.origin().is_history_complete(beat.oldest))
 }
 
 /// Keeps ordinary standbys from the only vacant seat if that is an archive's, and an archive can be had.

@@ -40,7 +40,7 @@ pub(super) fn are_proven(state: &KernelState, now: Now) -> bool {
     chain.document.axolotl().timing.exit_veto_ms.is_some()
         && is_operator_done
         && has_one_engine
-        && set.members().iter().filter(has_exited).count() >= set.blocking()
+        && set.members().iter().filter(has_exited).count() >= set.blocking_minority()
 }
 
 /// Returns whether validators that are being restarted would complete a quorum. Their peers have seen them exit, so on a chain with

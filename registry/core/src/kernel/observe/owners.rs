@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Member,
-    owners::{OwnerName, Share, deciders},
+    owners::{OwnerName, Share, deciding_owners},
     registry_api::OwnerStatus,
 };
 
@@ -52,13 +52,13 @@ pub(crate) fn observed(state: &KernelState, candidates: &[Candidate]) -> Option<
     let spares = candidates.iter().filter_map(|candidate| {
         let member = candidate.member.as_ref()?;
         let owner = state.endorsements.endorser(ownership, member)?;
-        newest.owner_with(&owner.key)?;
+        newest.owner_with_key(&owner.key)?;
         Some((member.public_key, owner.name.clone()))
     });
     let mut staying = ownership
         .owners
         .iter()
-        .filter(|owner| newest.owner_with(&owner.key).is_some());
+        .filter(|owner| newest.owner_with_key(&owner.key).is_some());
 
     Some(NodeOwners {
         by_key: seated.chain(spares).collect(),
@@ -68,7 +68,7 @@ pub(crate) fn observed(state: &KernelState, candidates: &[Candidate]) -> Option<
             .as_ref()
             .is_some_and(|charter| charter.generation() < state.generation),
         awaits_approval: pending
-            .is_some_and(|signed| deciders(&chain.validators, &signed.record).is_some()),
+            .is_some_and(|signed| deciding_owners(&chain.validators, &signed.record).is_some()),
     })
 }
 

@@ -1,7 +1,7 @@
 //! The progress of a proposal: which nodes lack it, and the record that it needs next.
 
 use axolotl_common::{
-    ForkChange, Height, NodeId, ParamsChange, membership::RecordKind, proposal::Motion,
+    ForkChange, Height, NodeId, ParamsChange, membership::RecordKind, proposal::ProposedChange,
     registry_api::Heartbeat,
 };
 
@@ -51,7 +51,7 @@ pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
 /// Whether a proposal was superseded, and a block could still carry it.
 pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bool {
     proposal.fate == ProposalOutcome::Superseded
-        && *proposal.motion != Motion::WITHDRAWAL
+        && *proposal.motion != ProposedChange::WITHDRAWAL
         && proposal.signed.record.expiry_height > Some(head)
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn follow_up(
             return None;
         }
         // The withdrawal came too late.
-        (ProposalOutcome::Displaced(carried), Motion::Params(ParamsChange::Withdraw)) => {
+        (ProposalOutcome::Displaced(carried), ProposedChange::Params(ParamsChange::Withdraw)) => {
             match carried.kind {
                 RecordKind::Params(ParamsChange::Set(_)) => {
                     params(state.params(chain).cancellation())
@@ -93,9 +93,11 @@ pub(crate) fn follow_up(
                 _ => return None,
             }
         }
-        (ProposalOutcome::Displaced(_), Motion::Params(change)) => params(change.clone()),
-        (ProposalOutcome::Displaced(_), &Motion::Fork(change)) => SeatChange::Fork { change },
-        (ProposalOutcome::Displaced(_), Motion::Owners { .. }) => {
+        (ProposalOutcome::Displaced(_), ProposedChange::Params(change)) => params(change.clone()),
+        (ProposalOutcome::Displaced(_), &ProposedChange::Fork(change)) => {
+            SeatChange::Fork { change }
+        }
+        (ProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
             let again = Roster {
                 state,
                 chain,

@@ -6,7 +6,7 @@ use axolotl_common::{
         Charter, Founder, MAX_BARRED, OwnedSeat, Owner, OwnerFault, OwnerName, Ownership, Share,
         Tenure, placeholder,
     },
-    proposal::Motion,
+    proposal::ProposedChange,
     registry_api::OwnerChange,
 };
 
@@ -170,7 +170,11 @@ impl Roster<'_> {
         if old.charter.is_none() && fault_model.is_some() {
             self.check_releases()?;
         }
-        let held = old.continued().seats.into_iter().zip(&self.observed.seats);
+        let held = old
+            .for_next_epoch()
+            .seats
+            .into_iter()
+            .zip(&self.observed.seats);
         let mut seats: Vec<NextSeat> = held
             .filter(|(seat, _)| shares.iter().any(|share| share.name == seat.owner))
             .map(|(seat, held)| NextSeat {
@@ -207,7 +211,7 @@ impl Roster<'_> {
         let (members, voting) = self.fill(seats, &mut next);
         self.bar_leavers(old, &members, &mut next);
         let quorum = self.observed.quorum.quorum(target);
-        if Motion::from(&next) == Motion::from(old) {
+        if ProposedChange::from(&next) == ProposedChange::from(old) {
             Err(OwnerRefusal::Unchanged.into())
         } else if voting < quorum {
             Err(OwnerRefusal::Quorum { voting, quorum }.into())
@@ -227,7 +231,7 @@ impl Roster<'_> {
 
     /// Returns the owner of a share, with the revocations of its key.
     fn owner(&self, old: &Ownership, share: &Share) -> Result<Owner, OwnerRefusal> {
-        if let Some(kept) = old.owner_with(&share.key) {
+        if let Some(kept) = old.owner_with_key(&share.key) {
             return Ok(Owner {
                 name: share.name.clone(),
                 ..kept.clone()
@@ -237,7 +241,7 @@ impl Roster<'_> {
             .chain
             .records
             .values()
-            .filter_map(|signed| signed.record.ownership.as_ref()?.owner_with(&share.key));
+            .filter_map(|signed| signed.record.ownership.as_ref()?.owner_with_key(&share.key));
         if earlier.any(|owner| !owner.revoked.is_empty()) {
             return Err(OwnerRefusal::KeyReused);
         }
@@ -290,7 +294,7 @@ impl Roster<'_> {
             let holder = access::last_owner(self.state, key);
             let leaves =
                 holder.is_some_and(|name| old.owner(name).is_some() && next.owner(name).is_none());
-            leaves || (old.bars(key, holder) && !next.bars(key, holder))
+            leaves || (old.is_barred(key, holder) && !next.is_barred(key, holder))
         };
         let keys: Vec<PublicKey> = known.filter(needs_bar).copied().collect();
         let Some(Charter { barred, .. }) = &mut next.charter else {

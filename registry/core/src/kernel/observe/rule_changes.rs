@@ -45,7 +45,7 @@ fn check_forks(
         }
     }
     let of_genesis = Fork::of_genesis(&chain.document);
-    let changed = chain.forks.with(change, head.next(), of_genesis);
+    let changed = chain.forks.with_change(change, head.next(), of_genesis);
     changed.map_err(|fault| CallRefusal::ForkRefused { fault })?;
     Ok(())
 }
@@ -111,7 +111,7 @@ fn check_params(
     let changed =
         state
             .params(chain)
-            .with(change, head.next(), &FixedParams::from(&chain.document));
+            .with_change(change, head.next(), &FixedParams::from(&chain.document));
     changed.map_err(|fault| CallRefusal::ParamsRefused { fault })?;
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
     Epoch, EpochRecord, NodeId, PublicKey, SignedRecord, ValidatorSet,
-    membership::leaves_room,
+    membership::leaves_room_for_recovery,
     recovery::{
         Acknowledgement, Ballot, Handover, RegistryStart, SignedStatement, Statement,
         StatementError,
@@ -137,7 +137,7 @@ impl Answers {
         }
         let said = self.said.entry(key).or_default();
         // A node that becomes a member later has met this start as a learner.
-        said.met = answer.met.or(said.met);
+        said.met = answer.newest_registry_start.or(said.met);
         said.generation = said.generation.max(answer.generation);
         said.promised = said.promised.max(answer.promised);
         said.sealed = said.sealed.max(answer.sealed);
@@ -151,7 +151,7 @@ impl Answers {
         }
         said.staged = answer.staged.or_else(|| said.staged.take());
         let mut locked = answer.locked;
-        if let Some(survey) = answer.survey {
+        if let Some(survey) = answer.seal_preview {
             match checked(epochs, &survey.statement, key) {
                 Ok(()) => {
                     said.position = Some(epochs.position(&survey.statement, locked.take()));
@@ -370,7 +370,7 @@ fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result
     if statement.author != key {
         return Err(AnswerFault::ForeignStatement);
     }
-    if !leaves_room(statement.sealed, epochs.in_force) {
+    if !leaves_room_for_recovery(statement.sealed, epochs.in_force) {
         return Err(AnswerFault::SealJump);
     }
     let head = (statement.head, statement.head_hash);

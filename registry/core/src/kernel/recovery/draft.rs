@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{
-    Epoch, EpochRecord, Frontier, Gap, Hash, Height, Member, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Frontier, FrontierGap, Hash, Height, Member, PublicKey, ValidatorSet,
     membership::{MAX_DRAFT_BYTES, RecordKind},
     owners::{Ownership, placeholder},
     recovery::{
-        Finding, Handover, Obstacle, SignedStatement, Statement, check_draft, condition_margin,
-        fewest_survivors, judge, judge_forced,
+        Handover, RecoveryAssessment, RecoveryObstacle, SignedStatement, Statement,
+        assess_statements, assess_statements_forced, check_draft, min_survivors, safety_margin,
     },
 };
 
@@ -25,7 +25,7 @@ pub(super) type Reached = BTreeSet<PublicKey>;
 #[derive(Clone, Debug)]
 pub(super) struct Prospect {
     /// Result of the statements.
-    pub(super) finding: Finding,
+    pub(super) finding: RecoveryAssessment,
     /// Authors of the statements used.
     pub(super) authors: BTreeSet<PublicKey>,
     /// The new validators, in list order.
@@ -39,7 +39,7 @@ fn least_margin(seen: &ClusterView<'_>, intent: &RecoveryIntent, set: &Validator
     if intent.consent || intent.forced {
         return i64::MIN;
     }
-    i64::try_from(seen.trust.liars(set.rule(), set.len())).unwrap_or(i64::MAX)
+    i64::try_from(seen.trust.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
 }
 
 /// Checks whether a recovery with these statements, one of each author, could be completed. `reached` are the
@@ -52,16 +52,16 @@ pub(super) fn prospect(
     staged: Option<Hash>,
 ) -> Result<Prospect, Lack> {
     let (finding, used) = served(seen, intent, statements, reached, staged)?;
-    let succeeded = finding.succeeded();
+    let succeeded = finding.predecessor_epoch();
     let sets = seen.epochs.sets;
     let old = sets
         .get(&succeeded)
-        .ok_or(Obstacle::UnknownEpoch(succeeded))?;
+        .ok_or(RecoveryObstacle::UnknownEpoch(succeeded))?;
     if succeeded > intent.epoch {
         return Err(Lack::EpochUnsealed { epoch: succeeded });
     }
     check_base(seen, intent, succeeded, finding.base())?;
-    let governing = sets.get(&finding.governing).unwrap_or(old);
+    let governing = sets.get(&finding.governing_epoch).unwrap_or(old);
     let least = least_margin(seen, intent, governing);
     if finding.margin < least {
         return Err(Lack::Margin {
@@ -71,7 +71,12 @@ pub(super) fn prospect(
             needed: least,
         });
     }
-    let ignored = |key: &PublicKey| finding.ignored.iter().any(|(author, _)| author == key);
+    let ignored = |key: &PublicKey| {
+        finding
+            .ignored_authors
+            .iter()
+            .any(|(author, _)| author == key)
+    };
     let sealed: BTreeSet<PublicKey> = used
         .iter()
         .filter(|s| s.sealed >= succeeded && !ignored(&s.author))
@@ -83,16 +88,16 @@ pub(super) fn prospect(
         .collect();
     let enough_old = match intent.forced {
         true => 1,
-        false => fewest_survivors(old),
+        false => min_survivors(old),
     };
     let (members, living) = successors(seen, old, &sealed, reached, enough_old)?;
     let survivors = finding.survivors.len();
     let arithmetic = Arithmetic {
-        epoch: finding.governing,
+        epoch: finding.governing_epoch,
         validators: governing.len(),
         quorum: governing.quorum(),
         survivors,
-        shared: condition_margin(survivors, governing) + 1,
+        shared: safety_margin(survivors, governing) + 1,
         margin: finding.margin,
         new_validators: members.len(),
         new_voting: living,
@@ -124,7 +129,7 @@ pub(super) fn check_base(
                 height: base,
                 hash: Some(hash),
                 ..one
-            }) != Gap::None =>
+            }) != FrontierGap::None =>
         {
             Err(Lack::FinalBlocks {
                 certified: one.height,
@@ -168,7 +173,7 @@ fn served<'s>(
     statements: &[&'s Statement],
     reached: &Reached,
     staged: Option<Hash>,
-) -> Result<(Finding, Vec<&'s Statement>), Lack> {
+) -> Result<(RecoveryAssessment, Vec<&'s Statement>), Lack> {
     let mut used = statements.to_vec();
     let can_serve = |height| {
         let nodes = reached.iter().filter_map(|key| seen.nodes.get(key));
@@ -176,12 +181,14 @@ fn served<'s>(
     };
     loop {
         let judged = if intent.forced {
-            judge_forced(&used, seen.epochs.sets)
+            assess_statements_forced(&used, seen.epochs.sets)
         } else {
-            judge(&used, seen.epochs.sets)
+            assess_statements(&used, seen.epochs.sets)
         };
         // The planned record in a lost survivor's lock must not keep the others from recovering without that survivor.
-        if let Err(Obstacle::UnknownEpoch(epoch) | Obstacle::TooFew { epoch, .. }) = judged
+        if let Err(
+            RecoveryObstacle::UnknownEpoch(epoch) | RecoveryObstacle::TooFewSurvivors { epoch, .. },
+        ) = judged
             && let Some(lost) = used.iter().position(|s| {
                 let carries = s.lock.as_ref().and_then(|lock| lock.carries);
                 carries == Some(epoch)
@@ -198,12 +205,15 @@ fn served<'s>(
         if !can_serve(finding.head) && !used.iter().any(tops) {
             used.retain(|s| s.head != finding.head);
         } else if finding
-            .adopted
+            .adopted_lock
             .as_ref()
             .is_some_and(|lock| Some(lock.block()) != staged)
-            && !finding.holders.iter().any(|key| reached.contains(key))
+            && !finding
+                .block_holders
+                .iter()
+                .any(|key| reached.contains(key))
         {
-            used.retain(|s| !finding.holders.contains(&s.author));
+            used.retain(|s| !finding.block_holders.contains(&s.author));
         }
         if used.len() == before {
             return Ok((finding, used));
@@ -307,9 +317,9 @@ pub(super) fn record(
     statements: &BTreeMap<PublicKey, SignedStatement>,
 ) -> Result<EpochRecord, Lack> {
     let epochs = &seen.epochs;
-    let succeeded = prospect.finding.succeeded();
+    let succeeded = prospect.finding.predecessor_epoch();
     let old = epochs.sets.get(&succeeded);
-    let old = old.ok_or(Obstacle::UnknownEpoch(succeeded))?;
+    let old = old.ok_or(RecoveryObstacle::UnknownEpoch(succeeded))?;
     let (base_height, base) = prospect.finding.base();
     let used = statements.iter();
     let used: Vec<&SignedStatement> = used
@@ -333,7 +343,7 @@ pub(super) fn record(
             ballot: intent.ballot,
             statements: used.into_iter().cloned().collect(),
             base,
-            adopted: prospect.finding.adopted.is_some(),
+            adopted: prospect.finding.adopted_lock.is_some(),
         })),
         ownership: seen.endorsements.successor(old, &prospect.members),
     };

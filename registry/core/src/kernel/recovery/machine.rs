@@ -6,7 +6,7 @@ use axolotl_common::{
     Epoch, EpochRecord, Hash, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::Member,
     owners::Ownership,
-    recovery::{Ballot, RegistryStart, fewest_survivors},
+    recovery::{Ballot, RegistryStart, min_survivors},
     registry_api::{Directive, Notice, RecoveryAnswer, RecoveryPhase},
 };
 
@@ -557,7 +557,7 @@ impl Recovery {
         let reached: Reached = reachable.map(|(key, _)| *key).collect();
         let lacking = || {
             let lack =
-                draft::successors(seen, set, &reached, &reached, fewest_survivors(set)).err()?;
+                draft::successors(seen, set, &reached, &reached, min_survivors(set)).err()?;
             let vetoes = Vec::new();
             (!mutant!(SparesNotCounted)).then_some(Summary::Lacking { lack, vetoes })
         };
@@ -572,7 +572,7 @@ impl Recovery {
             .members()
             .iter()
             .partition(|member| self.is_present(seen, set, &member.public_key));
-        let needed = fewest_survivors(set).max(seen.trust.survivors(set.rule(), set.len()));
+        let needed = min_survivors(set).max(seen.trust.required_survivors(set.rule(), set.len()));
         let missing = needed.saturating_sub(here.len());
         (missing > 0).then(|| Summary::TooFew {
             missing,

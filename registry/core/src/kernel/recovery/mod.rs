@@ -41,7 +41,7 @@ use axolotl_common::{
     Authorities, ChainRef, Epoch, EpochRecord, FaultModel, Frontier, Hash, Height, Member, NodeId,
     Origin, PublicKey, SignedRecord, ValidatorSet,
     membership::RecordKind,
-    recovery::{Acknowledgement, Ballot, Sets, SignedStatement, is_binding},
+    recovery::{Acknowledgement, Ballot, SignedStatement, ValidatorSets, is_staged_draft_binding},
     registry_api::Directive,
 };
 
@@ -83,7 +83,7 @@ pub struct Epochs<'a> {
     /// Height of the genesis block.
     pub origin: Origin,
     /// The set of every record that was ever signed.
-    pub sets: &'a Sets,
+    pub sets: &'a ValidatorSets,
     /// Height and hash of every block that a record of this authority made final.
     pub bases: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
@@ -111,7 +111,9 @@ impl Epochs<'_> {
     /// Whether nodes that staged this draft acknowledge no other one, because the owners chose `byzantine`.
     pub fn binds(&self, draft: &EpochRecord) -> bool {
         draft.kind == RecordKind::Recovery
-            && self.governing().is_some_and(|set| is_binding(set, draft))
+            && self
+                .governing()
+                .is_some_and(|set| is_staged_draft_binding(set, draft))
     }
 
     /// Returns the validators in force.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     Decision, ValidatorSet,
     membership::Member,
-    recovery::{RegistryStart, StartId, fewest_survivors},
+    recovery::{RegistryStart, StartId, min_survivors},
     registry_api::RecoverRequest,
 };
 
@@ -79,7 +79,7 @@ impl Recovery {
             // One of each holder and owner: with more, nodes would take the record for a padded one.
             let offline = epochs
                 .authorities
-                .offline
+                .offline_keys
                 .iter()
                 .flat_map(|offline| &offline.keys);
             let owners = set.ownership().into_iter().flat_map(|owned| &owned.owners);
@@ -107,7 +107,7 @@ impl Recovery {
         let Some(set) = seen
             .epochs
             .governing()
-            .filter(|_| seen.epochs.authorities.offline.is_some())
+            .filter(|_| seen.epochs.authorities.offline_keys.is_some())
         else {
             return Ok(());
         };
@@ -203,7 +203,7 @@ impl Recovery {
             return Err(RecoveryRefusal::NobodyReached { n });
         }
         let survivors = self.present(seen, set);
-        let needed = fewest_survivors(set);
+        let needed = min_survivors(set);
         let stranger = self.is_stranger(set, start);
         let accepted = Milestone::LossAccepted {
             survivors,
@@ -231,7 +231,7 @@ impl Recovery {
                 .is_some()
             || self.locked(seen).is_some_and(|signed| {
                 let planned = ValidatorSet::new(&seen.epochs.chain, &signed.record, set.rule());
-                self.present(seen, &planned) < fewest_survivors(&planned)
+                self.present(seen, &planned) < min_survivors(&planned)
             });
         if self.too_few(seen, set).is_none() && !is_stuck {
             return Err(RecoveryRefusal::ConditionHolds {

@@ -5,7 +5,7 @@ use std::fmt;
 use axolotl_common::{
     Epoch, Height, NodeId,
     membership::MAX_DRAFT_BYTES,
-    recovery::{Ballot, DraftError, Obstacle},
+    recovery::{Ballot, DraftError, RecoveryObstacle},
     registry_api::Notice,
 };
 use serde::Serialize;
@@ -294,12 +294,13 @@ impl Lack {
     }
 }
 
-impl From<Obstacle> for Lack {
-    fn from(obstacle: Obstacle) -> Self {
+impl From<RecoveryObstacle> for Lack {
+    fn from(obstacle: RecoveryObstacle) -> Self {
         Self::Obstacle {
             contradiction: matches!(
                 obstacle,
-                Obstacle::TwoHeads { .. } | Obstacle::Misbehaviour { .. }
+                RecoveryObstacle::ConflictingHeads { .. }
+                    | RecoveryObstacle::ConflictingLocks { .. }
             ),
             why: Notice::new(obstacle.code(), obstacle),
         }

@@ -5,8 +5,13 @@
 
 use axolotl_common::{
     Hash, Height, Round, SignedRecord, ValidatorSet,
-    membership::{MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room},
-    recovery::{Sets, Statement, check_acknowledgements, check_draft, check_witnesses},
+    membership::{
+        MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room_for_recovery,
+    },
+    recovery::{
+        Statement, ValidatorSets, check_acknowledgements, check_draft,
+        check_governing_acknowledgements,
+    },
 };
 
 use super::Epochs;
@@ -46,10 +51,10 @@ impl Epochs<'_> {
             && check_acknowledgements(chain, signed, old).is_ok()
             && check_draft(chain, record, self.sets)
                 .ok()
-                .and_then(|found| self.sets.get(&found.governing))
+                .and_then(|found| self.sets.get(&found.governing_epoch))
                 .is_some_and(|lost| {
-                    self.authorities.consent_to(chain, signed, lost)
-                        && check_witnesses(&self.chain, signed, lost).is_ok()
+                    self.authorities.has_data_loss_consent(chain, signed, lost)
+                        && check_governing_acknowledgements(&self.chain, signed, lost).is_ok()
                 })
     }
 
@@ -65,7 +70,7 @@ impl Epochs<'_> {
                 let (number, height) = (signed.record.number, lock.proof.height);
                 lock.carries == Some(number)
                     && signed.size() < MAX_RECORD_BYTES
-                    && leaves_room(number, self.in_force)
+                    && leaves_room_for_recovery(number, self.in_force)
                     && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
             })
         });
@@ -77,7 +82,7 @@ impl Epochs<'_> {
 
     /// Returns the sets with that of a planned record, in the place of any other of its number. `None` when the record does not
     /// succeed the epoch in force.
-    pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<Sets> {
+    pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<ValidatorSets> {
         let (record, in_force) = (&planned.record, self.governing()?);
         (record.succeeds == in_force.record_hash()).then(|| {
             let mut sets = self.sets.clone();

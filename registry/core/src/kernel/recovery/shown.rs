@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     PublicKey, ValidatorSet,
-    recovery::{condition_margin, fewest_survivors},
+    recovery::{min_survivors, safety_margin},
     registry_api::{RecoveryPhase, RecoveryStatus},
 };
 
@@ -48,8 +48,8 @@ impl Recovery {
             validators: set.len(),
             quorum: set.quorum(),
             survivors,
-            needed: fewest_survivors(set),
-            margin: condition_margin(survivors, set),
+            needed: min_survivors(set),
+            margin: safety_margin(survivors, set),
             summary: summary.into(),
             advice: None,
             steps: Vec::new(),

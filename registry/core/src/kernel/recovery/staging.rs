@@ -3,7 +3,7 @@
 use axolotl_common::{
     EpochRecord, Member, PublicKey, ValidatorSet,
     membership::RecordKind,
-    recovery::{Acknowledgement, Statement, check_draft, fewest_survivors},
+    recovery::{Acknowledgement, Statement, check_draft, min_survivors},
     registry_api::{Directive, RecoveryPhase},
 };
 
@@ -110,7 +110,7 @@ impl Recovery {
         self.check_no_unknown_record(seen, intent)?;
         let holds = |draft: &EpochRecord| {
             let follows = check_draft(&seen.epochs.chain, draft, seen.epochs.sets);
-            follows.is_ok_and(|finding| finding.succeeded() >= seen.epochs.in_force)
+            follows.is_ok_and(|finding| finding.predecessor_epoch() >= seen.epochs.in_force)
         };
         if !intent.forced
             && let Some(staged) = self.answers.highest_staged(holds)
@@ -149,7 +149,7 @@ impl Recovery {
             kept.map(|handover| handover.base),
         )?;
         let record = draft::record(seen, intent, &prospect, &signed)?;
-        let holders = kept.map_or(prospect.finding.holders, |_| {
+        let holders = kept.map_or(prospect.finding.block_holders, |_| {
             reached.iter().copied().collect()
         });
         Ok(held(record, holders))
@@ -248,7 +248,7 @@ impl Recovery {
         };
         let [of_old, of_before] = [old, before].map(|set| match draft.record.kind {
             RecordKind::Forced => (count(set.members()), 1),
-            _ => (count(set.members()), fewest_survivors(set)),
+            _ => (count(set.members()), min_survivors(set)),
         });
         let (old_staged, old_needed) = if of_before.0 < of_before.1 {
             of_before

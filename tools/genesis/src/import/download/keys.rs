@@ -165,7 +165,9 @@ impl Keys {
             let page: Vec<PastChange> = node.get("axolotl_getEpochRecords", &json!([after]))?;
             for past in &page {
                 if let RecordKind::Params(change) = &past.signed.record.kind
-                    && let Some(roles) = change.request().and_then(|request| request.values.roles())
+                    && let Some(roles) = change
+                        .request()
+                        .and_then(|request| request.values.administrator_changes())
                 {
                     let slots = roles
                         .grant

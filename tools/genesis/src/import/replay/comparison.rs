@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use alloy_primitives::{Address, B256, Bytes, Log, U256, keccak256};
-use axolotl_common::limits::CODE_BYTES;
+use axolotl_common::limits::MAX_CODE_BYTES_RANGE;
 use revm::{
     context::{
         TxEnv,
@@ -187,7 +187,7 @@ impl Rehearsal {
         }
         let mut new = old.clone();
         new.cfg.set_spec_and_mainnet_gas_params(SpecId::PRAGUE);
-        let most = usize::try_from(*CODE_BYTES.end()).unwrap_or(usize::MAX);
+        let most = usize::try_from(*MAX_CODE_BYTES_RANGE.end()).unwrap_or(usize::MAX);
         new.cfg.limit_contract_code_size = old
             .cfg
             .limit_contract_code_size

@@ -21,7 +21,7 @@ use axolotl_common::{
     registry_api::{Directive, RecoveryAnswer},
 };
 use axolotl_consensus::{
-    Input, Message, Testimony,
+    AmnesiaAnswer, Input, Message,
     agent::DirectiveAnswer,
     message::{Payload, SignedVote, Vote},
 };
@@ -334,7 +334,7 @@ impl Bench {
     pub(super) async fn refused(&mut self, order: Directive) -> &'static str {
         let answer = self.answer(order).await;
         let said = answer.recovery.unwrap();
-        assert!(said.statement.is_none() && said.survey.is_none());
+        assert!(said.statement.is_none() && said.seal_preview.is_none());
         assert!(said.acknowledgement.is_none());
         answer.outcome.unwrap_err().code()
     }
@@ -375,7 +375,7 @@ impl Bench {
         }
         let me = self.key.public();
         assert_eq!(self.runner.validator.driver().proposer(), Some(me));
-        self.input(Input::Work(true)).await;
+        self.input(Input::HasWork(true)).await;
         let prevoted = |bench: &Self| {
             let vote = bench.runner.validator.driver().highest_vote_of(&me);
             vote.and_then(|signed| signed.vote.block)
@@ -534,10 +534,10 @@ pub(super) async fn wait(what: &str, bench: &mut Bench, condition: impl Fn(&Benc
 
 /// Returns a fit peer's answer to the amnesia check.
 pub(super) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
-    Input::HighestVoteSeen(Testimony {
+    Input::HighestVoteSeen(AmnesiaAnswer {
         from,
-        vote,
-        head: Height(0),
+        highest_vote: vote,
+        head_height: Height(0),
         is_unfit: false,
     })
 }

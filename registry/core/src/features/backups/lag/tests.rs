@@ -63,7 +63,7 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
     ] {
         let cause = cause.map(str::to_owned);
         let report = ArchiveProgress {
-            found: None,
+            archive_end: None,
             failure: cause.clone(),
             ..block(9, 0, true)
         };
@@ -113,7 +113,7 @@ fn a_disowned_timeline_warns_until_that_archive_reports_no_mark() {
     let timeline = Epoch(512);
     let about = |place: u8, disowned_timeline: Option<Epoch>| ArchiveProgress {
         archive: Some(KnownArchive {
-            place: Hash([place; 32]),
+            location_hash: Hash([place; 32]),
             key: Hash([0; 32]),
             supervised: false,
         }),

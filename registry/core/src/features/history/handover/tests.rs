@@ -48,7 +48,7 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
     let document = state.kernel.membership.chain().unwrap().document.clone();
     let next = axolotl_common::EpochRecord {
         number: Epoch(1),
-        ..document.epoch()
+        ..document.first_epoch_record()
     }
     .sign(&document.chain(), &key(99));
     state.kernel.membership.form(document, next, &mut output());

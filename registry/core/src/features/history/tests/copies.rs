@@ -92,7 +92,7 @@ impl Network {
             holds: Some(holds.clone()),
         };
         let work = offer(&mut self.state, offered, true, self.now).unwrap();
-        !work.missing.within(holds).is_empty()
+        !work.missing.intersection(holds).is_empty()
     }
 
     pub(super) fn readers(&mut self) -> Vec<NodeId> {
@@ -242,7 +242,7 @@ fn blocks_below_a_lost_one_are_not_promised() {
     let mut network = Network::replaced();
     network.keep(&[11], |_| {});
     network.readers();
-    network.read(11, &blocks(1, 30).with(&blocks(40, 70)));
+    network.read(11, &blocks(1, 30).union(&blocks(40, 70)));
     assert_eq!(
         network.copies(),
         [missing(blocks(1, 39), &[]), restoring(blocks(40, 60))]

@@ -12,11 +12,11 @@ fn start(counter: u64) -> RegistryStart {
 #[test]
 fn a_validator_that_lies_at_every_take_over_uses_up_no_counters() {
     for generation in [0, 3] {
-        let mut own = start(counters_before(generation) + 1);
+        let mut own = start(max_counter_before_generation(generation) + 1);
         for take_over in 0..20 {
             let is_believed = |counter: &u64| {
                 let answer = RecoveryAnswer {
-                    met: Some(start(*counter)),
+                    newest_registry_start: Some(start(*counter)),
                     ..RecoveryAnswer::default()
                 };
                 is_credible(&answer, &[own], generation)
@@ -24,7 +24,7 @@ fn a_validator_that_lies_at_every_take_over_uses_up_no_counters() {
             let highest = (own.counter..).take_while(is_believed).last().unwrap();
             assert!(highest > own.counter + 800, "{take_over}: {highest}");
             own = start(highest + 1);
-            let met = Promises::default().meet_appointed(
+            let met = Promises::default().accept_registry_with_offline_keys(
                 axolotl_common::Mandate {
                     generation,
                     unanchored: None,

@@ -33,7 +33,7 @@ fn a_member_of_a_record_that_the_store_lacks_is_heard() {
     let mut answers = Answers::default();
     let met = world.memory.starts[0];
     for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
-        answer.met = Some(met);
+        answer.newest_registry_start = Some(met);
         answer.staged.clone_from(&world.nodes[&7].staged);
         assert_eq!(
             answers.take(&old.epochs(), public(7), answer, None, old.now),
@@ -72,8 +72,8 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
     assert_eq!(world.recover(&ACCEPT), Ok(()));
     let mut forced = recover(&mut world);
     let authorities = Authorities {
-        first: Some(public(200)),
-        offline: Some(OfflineKeys {
+        genesis_key: Some(public(200)),
+        offline_keys: Some(OfflineKeys {
             keys: vec![public(201)],
             threshold: 1,
         }),

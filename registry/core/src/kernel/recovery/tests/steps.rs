@@ -3,7 +3,7 @@
 use axolotl_common::{
     Epoch, FaultModel, Hash, Height, Origin, QuorumRule,
     membership::RecordKind,
-    recovery::{Ballot, RegistryStart, StartId, fewest_survivors},
+    recovery::{Ballot, RegistryStart, StartId, min_survivors},
     registry_api::{RecoverRequest, RecoveryAnswer, SealPreview},
 };
 
@@ -33,7 +33,7 @@ fn every_number_of_survivors() {
         for s in 0..=n {
             let mut world = lost(n, s);
             let set = world.set();
-            let safe = usize::from(s) >= fewest_survivors(&set);
+            let safe = usize::from(s) >= min_survivors(&set);
             let lives = usize::from(s) >= set.quorum();
             let recovered = world.until(120, |world| world.in_force > Epoch(0));
             assert_eq!(recovered, safe && !lives, "n = {n}, s = {s}");
@@ -238,7 +238,7 @@ fn an_operator_may_accept_a_loss_and_only_then() {
 fn trust_in_liars_takes_more() {
     let never: Vec<usize> = (1..=10)
         .filter(|n| {
-            FaultModel::Byzantine.survivors(QuorumRule::Byzantine, *n)
+            FaultModel::Byzantine.required_survivors(QuorumRule::Byzantine, *n)
                 >= QuorumRule::Byzantine.quorum(*n)
         })
         .collect();
@@ -497,7 +497,7 @@ fn only_the_genesis_block_needs_no_certificate() {
         let mut statement = world.statement(1, ballot, Epoch(0));
         statement.head = Height(head);
         let answer = RecoveryAnswer {
-            survey: Some(Box::new(SealPreview {
+            seal_preview: Some(Box::new(SealPreview {
                 statement,
                 veto: None,
             })),

@@ -11,8 +11,8 @@ use axolotl_common::{
     NodeId, Origin, PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId, VoteKind,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, Ballot, RegistryStart, Sets, StartId, StatedLock, Statement,
-        check_acknowledgements, check_draft, with_set,
+        Acknowledgement, Ballot, RegistryStart, StartId, StatedLock, Statement, ValidatorSets,
+        check_acknowledgements, check_draft, with_set_added,
     },
     registry_api::{Directive, Notice, RecoverRequest, RecoveryAnswer, SealPreview, StagedDraft},
     votes::{PolkaCertificate, Vote},
@@ -48,8 +48,8 @@ pub(super) fn public(seed: u8) -> PublicKey {
 fn authorities() -> &'static Authorities {
     static AUTHORITIES: OnceLock<Authorities> = OnceLock::new();
     AUTHORITIES.get_or_init(|| Authorities {
-        first: Some(public(200)),
-        offline: None,
+        genesis_key: Some(public(200)),
+        offline_keys: None,
     })
 }
 
@@ -95,7 +95,7 @@ pub(super) struct World {
     pub(super) in_force: Epoch,
     pub(super) signed: Option<Epoch>,
     pub(super) planned: Option<Epoch>,
-    sets: Sets,
+    sets: ValidatorSets,
     bases: BTreeSet<(Height, Hash)>,
     pub(super) trust: FaultModel,
     /// The process.
@@ -306,7 +306,7 @@ impl World {
                 Directive::SealPreview { ballot, epoch } => {
                     let statement = self.statement(seed, *ballot, *epoch);
                     let veto = None;
-                    answer.survey = Some(Box::new(SealPreview { statement, veto }));
+                    answer.seal_preview = Some(Box::new(SealPreview { statement, veto }));
                 }
                 Directive::Seal { ballot, epoch, .. } => {
                     let alive = self.unsealed();
@@ -328,7 +328,7 @@ impl World {
                     refusal = Some(Notice::new("void", "another predecessor"));
                 }
                 Directive::Stage { ballot, draft, .. } => {
-                    let sets = with_set(&self.sets, self.succeeded(seed, draft).unwrap());
+                    let sets = with_set_added(&self.sets, self.succeeded(seed, draft).unwrap());
                     if let Err(error) = check_draft(&CHAIN, draft, &sets) {
                         panic!("a draft that does not hold: {error}");
                     }
@@ -345,7 +345,7 @@ impl World {
             }
         }
         let node = &self.nodes[&seed];
-        answer.met = node.met;
+        answer.newest_registry_start = node.met;
         answer.promised = node.promised;
         answer.sealed = node.sealed;
         answer.staged = node.staged.clone();

@@ -41,7 +41,9 @@ impl Consent {
             (is_disk && !world.has_damaged_disk) || request.source.as_ref() == Some(&holder.path)
         };
         let named = sources.iter().filter(can_supply_last_block);
-        let reach = copies(named, &site.line, &world.ledger).held().last();
+        let reach = copies(named, &site.line, &world.ledger)
+            .held_blocks()
+            .last();
 
         let reach = reach
             .filter(|_| request.timeline.is_none())
@@ -54,13 +56,15 @@ impl Consent {
         Self {
             job,
             request: request.clone(),
-            must_keep: with_receipts.within(&BlockRanges::of(Height(0), last_kept)),
+            must_keep: with_receipts.intersection(&BlockRanges::of(Height(0), last_kept)),
             sources,
         }
     }
 
     fn holds(&self, block: Height, line: &Timelines, ledger: &Ledger) -> bool {
-        copies(&self.sources, line, ledger).held().contains(block)
+        copies(&self.sources, line, ledger)
+            .held_blocks()
+            .contains(block)
     }
 
     /// Returns the lowest block that the sources can bring back to the chain on `line`.
@@ -111,7 +115,7 @@ pub(super) fn accept_line(world: &mut World, line: Timelines) -> anyhow::Result<
     // A restore takes the latest timeline of its sources, which may not be one of this site's.
     let parent = line.0.iter().rev().nth(1);
     let continues_site = parent.is_none_or(|parent| site.line.0.contains(parent));
-    let covers_loss = |one: &Consent| one.must_keep.within(&lost).is_empty();
+    let covers_loss = |one: &Consent| one.must_keep.intersection(&lost).is_empty();
     if continues_site && !site.consents.iter().any(covers_loss) {
         return Err(Law::ServedOrRed.broken(&format!("{evidence}, some of which a source holds")));
     }

@@ -155,7 +155,7 @@ impl NodeHead {
         let mut line = Timelines::default();
         let mut bases = Vec::new();
         for record in changes.iter().map(|change| &change.signed.record) {
-            line.note(&chain, record);
+            line.note_record(&chain, record);
             bases.extend(
                 record
                     .handover

@@ -203,7 +203,9 @@ async fn check_copies(world: &mut World) -> anyhow::Result<()> {
         let (line, ledger) = (&world.site.line, &world.ledger);
         let intact = world.last_inventory.iter().filter(|one| !one.is_damaged);
         let before = copies(intact, line, ledger);
-        let wanted = before.held().within(&ledger.blocks_with_receipts(line));
+        let wanted = before
+            .held_blocks()
+            .intersection(&ledger.blocks_with_receipts(line));
 
         let gone = copies(now, line, ledger).missing(&wanted);
         let holders = Vec::from_iter(before.holders_of_any(&gone).copied());
@@ -314,8 +316,10 @@ pub(super) async fn check_archive_repairs(world: &mut World) -> anyhow::Result<(
         let (line, ledger) = (&world.site.line, &world.ledger);
 
         // A block is proven by the one above it, so the archive must reach up to a node's blocks.
-        let in_archive = copies(archived, line, ledger).held().around(highest);
-        let on_nodes = copies(running, line, ledger).held();
+        let in_archive = copies(archived, line, ledger)
+            .held_blocks()
+            .range_containing(highest);
+        let on_nodes = copies(running, line, ledger).held_blocks();
         let can_return = in_archive.is_some_and(|run| on_nodes.contains(Height(run.end() + 1)));
         if !can_return {
             break;

@@ -4,14 +4,14 @@
 //! Such a record ends an epoch at its *base* block. The validator set that it succeeds is its
 //! *predecessor*. A record is valid if:
 //!
-//! 1. The authority signed it ([`place_record`] only).
+//! 1. The authority signed it ([`validate_record`] only).
 //! 2. It is of one of those kinds, its number is above the epoch in force, and its members form a
 //!    validator set.
 //! 3. Its predecessor is the set that is in force after the base. An adopted block may carry a
 //!    planned record that changes this set, so the block is executed first.
 //! 4. It follows from its statements.
 //! 5. Enough nodes staged it and, if it is forced, the holders of the offline keys and the owners
-//!    accepted data loss ([`place_record`] only).
+//!    accepted data loss ([`validate_record`] only).
 //! 6. Its base is the head of this chain, or an adopted block directly above the head.
 //!
 //! The record of a [restart](super::restart) has no statements and is not staged. It has its own
@@ -27,10 +27,13 @@ mod fault;
 
 use std::sync::Arc;
 
-pub use self::fault::{BlockFault, Conflict, MalformedRecord, Misplaced, PlaceError, Void};
+pub use self::fault::{
+    BlockFault, Conflict, InvalidRecord, MalformedRecord, RecordRejection, RecordValidationError,
+};
 use super::{
-    Ballot, DraftError, Finding, Handover, RestartFault, Sets, check_acknowledgements, check_draft,
-    check_restart, check_witnesses, old_validator, with_set,
+    Ballot, DraftError, Handover, RecoveryAssessment, RestartFault, ValidatorSets,
+    check_acknowledgements, check_draft, check_governing_acknowledgements, check_restart,
+    find_reused_validator, with_set_added,
 };
 use crate::{
     authority::Authorities,
@@ -61,16 +64,16 @@ pub struct ChainView<'a> {
     /// The validators of the next block.
     pub validators: &'a Arc<ValidatorSet>,
     /// The validators whose epoch ended at the head, if an epoch did.
-    pub previous: Option<&'a ValidatorSet>,
+    pub previous_validators: Option<&'a ValidatorSet>,
     /// The validator sets of the chain's recent epochs, including the one in force.
-    pub sets: &'a Sets,
+    pub sets: &'a ValidatorSets,
     /// Returns the hash of the final block at a height below the head, if it is available.
-    pub block_at: &'a dyn Fn(Height) -> Option<Hash>,
+    pub block_hash_at: &'a dyn Fn(Height) -> Option<Hash>,
 }
 
 impl ChainView<'_> {
     /// Returns whether the epoch of this record is in force, or was before.
-    pub fn has_seen(&self, record: &EpochRecord) -> bool {
+    pub fn has_applied(&self, record: &EpochRecord) -> bool {
         let known_set = self.sets.get(&record.number);
         known_set.is_some_and(|set| set.record_hash() == record.hash(self.chain))
     }
@@ -94,7 +97,10 @@ pub trait ExecuteAdopted: CheckDraft {
     ///
     /// # Errors
     /// When the block is not valid there, or the store failed.
-    fn execute(&self, block: &[u8]) -> Result<Adopted<Self::Executed>, PlaceError<Self::Error>>;
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<Self::Executed>, RecordValidationError<Self::Error>>;
 }
 
 /// The checks that verify a record's signatures, as a trait so that their results can be cached.
@@ -108,8 +114,8 @@ pub trait CheckDraft {
         &self,
         chain: &ChainRef,
         draft: &EpochRecord,
-        sets: &Sets,
-    ) -> Result<Finding, DraftError> {
+        sets: &ValidatorSets,
+    ) -> Result<RecoveryAssessment, DraftError> {
         check_draft(chain, draft, sets)
     }
 
@@ -129,20 +135,20 @@ pub trait CheckDraft {
 
 /// The outcome of executing the block that a record adopts.
 #[derive(Clone, Debug)]
-pub struct Adopted<T> {
+pub struct ExecutedAdoptedBlock<T> {
     /// Result of the execution.
     pub executed: T,
     /// The validators of the planned record that the block carries, if there is one.
-    pub carries: Option<ValidatorSet>,
+    pub planned_set: Option<ValidatorSet>,
 }
 
 /// What the caller needs in order to apply a valid record, or to stage a valid draft.
 #[derive(Clone, Debug)]
-pub struct Placed<T> {
+pub struct ValidatedRecord<T> {
     /// The executed block that the record adopts, unless the chain already contains that block.
-    pub adopted: Option<T>,
+    pub adopted_block: Option<T>,
     /// The validator set that the record succeeds.
-    pub succeeded: Arc<ValidatorSet>,
+    pub predecessor: Arc<ValidatorSet>,
 }
 
 /// Validates a signed record with all checks. Returns `None` if its epoch is in force, or was
@@ -150,14 +156,14 @@ pub struct Placed<T> {
 ///
 /// # Errors
 /// The first fault found.
-pub fn place_record<L: ExecuteAdopted>(
+pub fn validate_record<L: ExecuteAdopted>(
     view: &ChainView<'_>,
     signed: &SignedRecord,
     block: Option<&[u8]>,
     ledger: &L,
-) -> Result<Option<Placed<L::Executed>>, PlaceError<L::Error>> {
+) -> Result<Option<ValidatedRecord<L::Executed>>, RecordValidationError<L::Error>> {
     check_form_and_signature(view, signed)?;
-    if view.has_seen(&signed.record) {
+    if view.has_applied(&signed.record) {
         return Ok(None);
     }
     validate(view, RecordOrDraft::signed(signed), block, ledger).map(Some)
@@ -168,25 +174,25 @@ pub fn place_record<L: ExecuteAdopted>(
 ///
 /// # Errors
 /// The first fault found.
-pub fn place_draft<L: ExecuteAdopted>(
+pub fn validate_draft<L: ExecuteAdopted>(
     view: &ChainView<'_>,
     (ballot, staged_ballot): (Ballot, Option<Ballot>),
     draft: &EpochRecord,
     block: Option<&[u8]>,
     ledger: &L,
-) -> Result<Placed<L::Executed>, PlaceError<L::Error>> {
+) -> Result<ValidatedRecord<L::Executed>, RecordValidationError<L::Error>> {
     if let Some(staged_ballot) = staged_ballot
         && staged_ballot > ballot
     {
-        return Err(Void::Ballot(staged_ballot).into());
+        return Err(InvalidRecord::HigherBallotStaged(staged_ballot).into());
     }
 
     let size = draft.size();
     if size > MAX_DRAFT_BYTES {
-        return Err(Void::Size(size).into());
+        return Err(InvalidRecord::DraftTooLarge(size).into());
     }
-    if view.has_seen(draft) {
-        return Err(Void::InForce.into());
+    if view.has_applied(draft) {
+        return Err(InvalidRecord::AlreadyInForce.into());
     }
 
     validate(view, RecordOrDraft::draft(draft), block, ledger)
@@ -194,7 +200,7 @@ pub fn place_draft<L: ExecuteAdopted>(
 
 /// Returns whether a record proves that the epoch in force has ended, because it passes every check
 /// that needs no block. A stolen authority key alone cannot make such a record.
-pub fn ends_epoch(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
+pub fn proves_epoch_ended(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
     let record = &signed.record;
     let epoch_step = record.number.0.saturating_sub(view.validators.epoch().0);
 
@@ -236,7 +242,7 @@ fn is_restart_approved_by_people(view: &ChainView<'_>, signed: &SignedRecord) ->
             && check_consent(view.chain, view.validators, signed).is_ok()
     } else {
         // If the chain has offline keys, `check_restart` has verified their approval.
-        view.authorities.offline.is_some()
+        view.authorities.offline_keys.is_some()
     }
 }
 
@@ -246,7 +252,7 @@ fn check_form_and_signature(
     signed: &SignedRecord,
 ) -> Result<(), MalformedRecord> {
     let record = &signed.record;
-    if !record.kind.stands_alone() || record.handover.is_none() {
+    if !record.kind.takes_effect_between_blocks() || record.handover.is_none() {
         return Err(MalformedRecord::Kind(record.kind.clone()));
     }
 
@@ -262,7 +268,7 @@ fn check_form_and_signature(
 
     // Under a charter, the owners of the preceding epoch appoint the signer, and this node may have
     // forgotten that epoch. A record that has already been in force is authentic anyway.
-    if record.charter().is_some() && view.has_seen(record) {
+    if record.charter().is_some() && view.has_applied(record) {
         return Ok(());
     }
     Err(MalformedRecord::Signature)
@@ -299,24 +305,24 @@ fn validate<L: ExecuteAdopted>(
     subject: RecordOrDraft<'_>,
     block: Option<&[u8]>,
     ledger: &L,
-) -> Result<Placed<L::Executed>, PlaceError<L::Error>> {
+) -> Result<ValidatedRecord<L::Executed>, RecordValidationError<L::Error>> {
     let record = subject.record;
     let handover = match record.handover.as_deref() {
-        Some(handover) if record.kind.stands_alone() => handover,
-        _ => return Err(Void::Kind.into()),
+        Some(handover) if record.kind.takes_effect_between_blocks() => handover,
+        _ => return Err(InvalidRecord::WrongKind.into()),
     };
     check_epoch_number(record.number, view.validators.epoch())?;
     if record.expiry_height.is_some() {
-        return Err(Void::Expiry.into());
+        return Err(InvalidRecord::HasExpiry.into());
     }
-    check_members(record).map_err(Void::from)?;
+    check_members(record).map_err(InvalidRecord::from)?;
 
     if record.kind == RecordKind::Restart {
         // A restart is never staged, so it cannot be a draft.
-        let signed = subject.signed.ok_or(Void::Kind)?;
-        return Ok(Placed {
-            adopted: None,
-            succeeded: validate_restart(view, signed, handover)?,
+        let signed = subject.signed.ok_or(InvalidRecord::WrongKind)?;
+        return Ok(ValidatedRecord {
+            adopted_block: None,
+            predecessor: validate_restart(view, signed, handover)?,
         });
     }
 
@@ -327,17 +333,19 @@ fn validate<L: ExecuteAdopted>(
         (None, None)
     } else {
         let adopted = execute_adopted_block(view, base, handover, block, ledger)?;
-        (Some(adopted.executed), adopted.carries)
+        (Some(adopted.executed), adopted.planned_set)
     };
 
     // If the adopted block carries a planned record, that record's validators are the predecessor.
     // The chain does not know them yet, so they are added to a copy of its sets.
-    let extended_sets = planned_set.clone().map(|set| with_set(view.sets, set));
+    let extended_sets = planned_set
+        .clone()
+        .map(|set| with_set_added(view.sets, set));
     let sets = extended_sets.as_ref().unwrap_or(view.sets);
     let predecessor = planned_set.map_or_else(|| Arc::clone(view.validators), Arc::new);
     if record.succeeds != predecessor.record_hash() || record.number <= predecessor.epoch() {
         let epoch = predecessor.epoch();
-        return Err(Void::Predecessor { epoch, base }.into());
+        return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
     }
 
     let assessment = check_justification(view, subject, &predecessor, sets, ledger)?;
@@ -346,34 +354,34 @@ fn validate<L: ExecuteAdopted>(
     // has already finalised the adopted block, and that block ended an epoch, the statements are of
     // the previous epoch and not of the one in force.
     let is_adopted_block_final = handover.adopted && executed_block.is_none();
-    let governing = match view.previous {
+    let governing = match view.previous_validators {
         Some(previous_validators) if is_adopted_block_final => previous_validators.epoch(),
         _ => view.validators.epoch(),
     };
     if let Some(assessment) = assessment
-        && assessment.governing != governing
+        && assessment.governing_epoch != governing
     {
-        return Err(Void::Governing {
-            stated: assessment.governing,
+        return Err(InvalidRecord::WrongGoverningEpoch {
+            stated: assessment.governing_epoch,
             height: assessment.head.next(),
             governing,
         }
         .into());
     }
 
-    Ok(Placed {
-        adopted: executed_block,
-        succeeded: predecessor,
+    Ok(ValidatedRecord {
+        adopted_block: executed_block,
+        predecessor,
     })
 }
 
 /// Checks that a record's number is above the epoch in force, by at most [`MAX_EPOCH_STEP`].
-fn check_epoch_number(number: Epoch, in_force: Epoch) -> Result<(), Void> {
+fn check_epoch_number(number: Epoch, in_force: Epoch) -> Result<(), InvalidRecord> {
     if number <= in_force {
-        return Err(Void::Number { number, in_force });
+        return Err(InvalidRecord::NumberTooLow { number, in_force });
     }
     if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(Void::Jump { number, in_force });
+        return Err(InvalidRecord::NumberTooHigh { number, in_force });
     }
     Ok(())
 }
@@ -386,11 +394,11 @@ fn execute_adopted_block<L: ExecuteAdopted>(
     handover: &Handover,
     block: Option<&[u8]>,
     ledger: &L,
-) -> Result<Adopted<L::Executed>, PlaceError<L::Error>> {
+) -> Result<ExecutedAdoptedBlock<L::Executed>, RecordValidationError<L::Error>> {
     let head = view.head;
     let block = match block {
         Some(block) if base == head.next() && handover.adopted => block,
-        _ => return Err(Misplaced::Behind { base, head }.into()),
+        _ => return Err(RecordRejection::ChainBehind { base, head }.into()),
     };
 
     let block_hash = ledger.hash(block)?;
@@ -403,7 +411,7 @@ fn execute_adopted_block<L: ExecuteAdopted>(
     }
 
     let adopted = ledger.execute(block)?;
-    let planned_epoch = adopted.carries.as_ref().map(ValidatorSet::epoch);
+    let planned_epoch = adopted.planned_set.as_ref().map(ValidatorSet::epoch);
     check_stated_planned_epoch(handover, planned_epoch)?;
     Ok(adopted)
 }
@@ -413,18 +421,18 @@ fn validate_restart(
     view: &ChainView<'_>,
     signed: &SignedRecord,
     handover: &Handover,
-) -> Result<Arc<ValidatorSet>, Misplaced> {
+) -> Result<Arc<ValidatorSet>, RecordRejection> {
     let record = &signed.record;
     sim_assert!(
         record.kind == RecordKind::Restart,
         "only a restart is exempt from statements"
     );
-    check_restart(view.chain, view.authorities, signed).map_err(Void::from)?;
+    check_restart(view.chain, view.authorities, signed).map_err(InvalidRecord::from)?;
 
     let base = record.base_height;
     let head = view.head;
     if base > head {
-        return Err(Misplaced::Behind { base, head });
+        return Err(RecordRejection::ChainBehind { base, head });
     }
 
     // A conflict stops the node. A stolen authority key alone must not cause that, so the restart
@@ -434,21 +442,21 @@ fn validate_restart(
         if is_restart_approved_by_people(view, signed) && has_known_predecessor {
             return Err(conflict.into());
         }
-        return Err(Void::from(RestartFault::ChainGoesOn).into());
+        return Err(InvalidRecord::from(RestartFault::ChainHasContinued).into());
     }
 
     if record.succeeds != view.validators.record_hash() {
         let epoch = view.validators.epoch();
-        return Err(Void::Predecessor { epoch, base }.into());
+        return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
     }
 
     check_succession(view.chain, view.validators, record)
         .and_then(|()| check_consent(view.chain, view.validators, signed))
-        .map_err(|fault| Void::from(RestartFault::from(fault)))?;
+        .map_err(|fault| InvalidRecord::from(RestartFault::from(fault)))?;
 
     // A reused key or volume could vote on both the old and the restarted chain.
-    if let Some(member) = old_validator(&record.members, view.sets) {
-        return Err(Void::from(RestartFault::OldValidator(member.node_id.clone())).into());
+    if let Some(member) = find_reused_validator(&record.members, view.sets) {
+        return Err(InvalidRecord::from(RestartFault::OldValidator(member.node_id.clone())).into());
     }
     Ok(Arc::clone(view.validators))
 }
@@ -461,9 +469,9 @@ fn check_justification<L: CheckDraft>(
     view: &ChainView<'_>,
     subject: RecordOrDraft<'_>,
     predecessor: &ValidatorSet,
-    sets: &Sets,
+    sets: &ValidatorSets,
     ledger: &L,
-) -> Result<Option<Finding>, Void> {
+) -> Result<Option<RecoveryAssessment>, InvalidRecord> {
     if mutant!(ForcedUnfounded) && subject.record.kind == RecordKind::Forced {
         return Ok(None);
     }
@@ -477,13 +485,16 @@ fn check_justification<L: CheckDraft>(
 
     // The set that lost its quorum differs from the predecessor if the adopted block carries a
     // planned record.
-    let lost_epoch = assessment.governing;
+    let lost_epoch = assessment.governing_epoch;
     let Some(lost_set) = sets.get(&lost_epoch) else {
-        return Err(Void::NotAccepted { epoch: lost_epoch });
+        return Err(InvalidRecord::DataLossNotAccepted { epoch: lost_epoch });
     };
-    check_witnesses(view.chain, signed, lost_set)?;
-    if !view.authorities.consent_to(view.chain, signed, lost_set) {
-        return Err(Void::NotAccepted { epoch: lost_epoch });
+    check_governing_acknowledgements(view.chain, signed, lost_set)?;
+    if !view
+        .authorities
+        .has_data_loss_consent(view.chain, signed, lost_set)
+    {
+        return Err(InvalidRecord::DataLossNotAccepted { epoch: lost_epoch });
     }
 
     Ok(Some(assessment))
@@ -498,7 +509,7 @@ fn check_base_is_head<L: ExecuteAdopted>(
     subject: RecordOrDraft<'_>,
     handover: &Handover,
     ledger: &L,
-) -> Result<(), Misplaced> {
+) -> Result<(), RecordRejection> {
     let base = subject.record.base_height;
     let Some(conflict) = find_conflict(view, base, handover) else {
         return Ok(());
@@ -515,7 +526,7 @@ fn check_base_is_head<L: ExecuteAdopted>(
         Some(set) if !predates_owners(set) && !mutant!(ConflictIgnored) => set,
         _ => {
             let epoch = view.validators.epoch();
-            return Err(Void::Predecessor { epoch, base }.into());
+            return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
         }
     };
 
@@ -541,7 +552,7 @@ fn find_conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Opt
     let own_hash = if base == head {
         Some(view.head_hash)
     } else {
-        (view.block_at)(base)
+        (view.block_hash_at)(base)
     };
     if let Some(own_hash) = own_hash
         && own_hash != handover.base
@@ -555,7 +566,7 @@ fn find_conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Opt
 
     // The record ends the epoch at its base. So any final block above the base contradicts the
     // record, even if the block at the base is not available for comparison.
-    (base != head).then_some(Conflict::Above { base, head })
+    (base != head).then_some(Conflict::BlocksAboveBase { base, head })
 }
 
 /// Checks that every lock on the adopted block states the planned record that the block really
@@ -572,7 +583,7 @@ fn check_stated_planned_epoch(
 
     match wrong_lock {
         None => Ok(()),
-        Some(lock) => Err(BlockFault::Carries {
+        Some(lock) => Err(BlockFault::WrongPlannedRecord {
             found: planned_epoch,
             stated: lock.carries,
         }),

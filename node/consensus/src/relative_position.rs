@@ -10,9 +10,9 @@ pub(crate) const MAX_FUTURE_HEIGHTS: u64 = 32;
 
 /// Where a message lies relative to the epoch and height that this node is deciding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum RelativePosition {
     /// The message is of a superseded epoch, and is refused whatever its height.
-    LowerEpoch,
+    OlderEpoch,
     /// The message is of an epoch that this node does not know yet, so it cannot be authenticated.
     /// It suggests that other nodes are ahead.
     NewerEpoch,
@@ -27,22 +27,25 @@ pub(crate) enum Standing {
 }
 
 /// Compares the epoch and height of a message with this node's current ones. The epoch goes first.
-pub(crate) fn standing(current: (Epoch, Height), message: (Epoch, Height)) -> Standing {
+pub(crate) fn relative_position(
+    current: (Epoch, Height),
+    message: (Epoch, Height),
+) -> RelativePosition {
     let (current_epoch, current_height) = current;
     let (epoch, height) = message;
 
     if epoch < current_epoch {
-        Standing::LowerEpoch
+        RelativePosition::OlderEpoch
     } else if epoch > current_epoch {
-        Standing::NewerEpoch
+        RelativePosition::NewerEpoch
     } else if height < current_height {
-        Standing::Past
+        RelativePosition::Past
     } else if height == current_height {
-        Standing::Current
+        RelativePosition::Current
     } else if height.0 - current_height.0 <= MAX_FUTURE_HEIGHTS {
-        Standing::Future
+        RelativePosition::Future
     } else {
-        Standing::FarFuture
+        RelativePosition::FarFuture
     }
 }
 
@@ -53,18 +56,18 @@ mod tests {
     #[test]
     fn a_message_is_classified_by_its_epoch_first_and_then_by_its_height() {
         let table = [
-            (1, 10, Standing::LowerEpoch),
-            (1, 12, Standing::LowerEpoch),
-            (2, 9, Standing::Past),
-            (2, 10, Standing::Current),
-            (2, 11, Standing::Future),
-            (2, 42, Standing::Future),
-            (2, 43, Standing::FarFuture),
-            (3, 9, Standing::NewerEpoch),
-            (3, 10, Standing::NewerEpoch),
+            (1, 10, RelativePosition::OlderEpoch),
+            (1, 12, RelativePosition::OlderEpoch),
+            (2, 9, RelativePosition::Past),
+            (2, 10, RelativePosition::Current),
+            (2, 11, RelativePosition::Future),
+            (2, 42, RelativePosition::Future),
+            (2, 43, RelativePosition::FarFuture),
+            (3, 9, RelativePosition::NewerEpoch),
+            (3, 10, RelativePosition::NewerEpoch),
         ];
         for (epoch, height, expected) in table {
-            let found = standing((Epoch(2), Height(10)), (Epoch(epoch), Height(height)));
+            let found = relative_position((Epoch(2), Height(10)), (Epoch(epoch), Height(height)));
             assert_eq!(found, expected, "epoch {epoch}, height {height}");
         }
     }

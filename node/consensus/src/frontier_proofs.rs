@@ -11,17 +11,17 @@
 
 use axolotl_common::{
     Frontier, FrontierProofs, Height, PublicKey,
-    recovery::{ChainView, ends_epoch},
+    recovery::{ChainView, proves_epoch_ended},
 };
 
-use crate::{Input, agent::seals_in, mutant};
+use crate::{Input, agent::highest_seals_in, mutant};
 
 /// Proofs of the frontier that this node has not verified yet. Those for later epochs are kept,
 /// because sync may reach such an epoch before the registry sends its proofs again.
 #[derive(Debug, Default)]
-pub struct Witnesses(FrontierProofs);
+pub struct PendingFrontierProofs(FrontierProofs);
 
-impl Witnesses {
+impl PendingFrontierProofs {
     /// Takes the proofs from one answer of the registry. They replace those of any earlier answer.
     pub fn new(proofs: FrontierProofs) -> Self {
         Self(proofs)
@@ -36,7 +36,7 @@ impl Witnesses {
     ///
     /// These expose a consensus log that has lost them. They need only the key's own signature, so
     /// they count in any epoch. The caller must replay the log before it feeds these inputs.
-    pub fn signed_by(&self, key: &PublicKey) -> Vec<Input> {
+    pub fn votes_and_seal_of(&self, key: &PublicKey) -> Vec<Input> {
         let proofs = &self.0;
         let mut inputs = Vec::new();
 
@@ -52,7 +52,7 @@ impl Witnesses {
             .records
             .iter()
             .filter_map(|signed| signed.record.handover.as_deref());
-        if let Some(seal) = seals_in(handovers).remove(key) {
+        if let Some(seal) = highest_seals_in(handovers).remove(key) {
             inputs.push(Input::SealSeen(seal));
         }
 
@@ -61,7 +61,7 @@ impl Witnesses {
 
     /// Removes the proofs for the epoch in force and earlier ones, and returns an input for each
     /// that verifies. The caller must feed these inputs before it starts the next height.
-    pub fn verify(&mut self, view: &ChainView<'_>) -> Vec<Input> {
+    pub fn take_verified(&mut self, view: &ChainView<'_>) -> Vec<Input> {
         let proofs = &mut self.0;
         let validators = view.validators;
         let mut inputs = Vec::new();
@@ -75,7 +75,7 @@ impl Witnesses {
                 continue;
             }
             if certificate.verify(view.chain, validators).is_ok() || mutant!(FrontierUnverified) {
-                inputs.push(Input::Certified(certificate));
+                inputs.push(Input::CertificateVerified(certificate));
             }
         }
 
@@ -85,7 +85,7 @@ impl Witnesses {
                 || signed.record.number <= validators.epoch()
         });
         for signed in reached_records {
-            if ends_epoch(view, &signed) && !mutant!(EndedEpochIgnored) {
+            if proves_epoch_ended(view, &signed) && !mutant!(EndedEpochIgnored) {
                 let next_epoch = Frontier::new(signed.record.number, signed.record.base_height);
                 inputs.push(Input::EpochEnded(next_epoch));
             }

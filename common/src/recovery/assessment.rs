@@ -18,17 +18,17 @@ use crate::{
 };
 
 /// Validator sets by their epoch.
-pub type Sets = BTreeMap<Epoch, ValidatorSet>;
+pub type ValidatorSets = BTreeMap<Epoch, ValidatorSet>;
 
 /// Number of recent epochs whose validators are remembered, including the one in force. The
 /// statements of a recovery refer only to the last two or three.
-pub const KNOWN_EPOCHS: usize = 64;
+pub const MAX_KNOWN_EPOCHS: usize = 64;
 
-/// Returns a copy of `sets` with `set` added, limited to the newest [`KNOWN_EPOCHS`].
-pub fn with_set(sets: &Sets, set: ValidatorSet) -> Sets {
+/// Returns a copy of `sets` with `set` added, limited to the newest [`MAX_KNOWN_EPOCHS`].
+pub fn with_set_added(sets: &ValidatorSets, set: ValidatorSet) -> ValidatorSets {
     let mut sets = sets.clone();
     sets.insert(set.epoch(), set);
-    while sets.len() > KNOWN_EPOCHS {
+    while sets.len() > MAX_KNOWN_EPOCHS {
         sets.pop_first();
     }
     sets
@@ -36,51 +36,51 @@ pub fn with_set(sets: &Sets, set: ValidatorSet) -> Sets {
 
 /// Returns how many members of `set` must seal and acknowledge for a recovery. That is `n - q + 1`,
 /// so that they intersect every quorum, or more if the owners' fault model requires it.
-pub fn fewest_survivors(set: &ValidatorSet) -> usize {
+pub fn min_survivors(set: &ValidatorSet) -> usize {
     set.fault_model().enforced_survivors(set.rule(), set.len())
 }
 
 /// Returns `s + q - n - 1`: how many survivors may lie without making the recovery unsafe. A
 /// negative margin means that there are too few survivors for a safe recovery.
-pub fn condition_margin(survivors: usize, set: &ValidatorSet) -> i64 {
+pub fn safety_margin(survivors: usize, set: &ValidatorSet) -> i64 {
     let to_i64 = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
-    to_i64(survivors) - to_i64(set.blocking())
+    to_i64(survivors) - to_i64(set.blocking_minority())
 }
 
 /// What follows from a set of statements: where the chain continues, and how safe that is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct RecoveryAssessment {
     /// Height of the highest final block in the statements.
     pub head: Height,
     /// Hash of that block.
     pub head_hash: Hash,
     /// The epoch that votes on the height above the head.
-    pub governing: Epoch,
+    pub governing_epoch: Epoch,
     /// The lock whose block is adopted at the height above the head, if there is one.
-    pub adopted: Option<StatedLock>,
+    pub adopted_lock: Option<StatedLock>,
     /// The survivors that are locked on the adopted block, and can therefore provide it.
-    pub holders: Vec<PublicKey>,
+    pub block_holders: Vec<PublicKey>,
     /// Number of the planned record that the adopted block carries, if there is one.
-    pub planned: Option<Epoch>,
+    pub planned_epoch: Option<Epoch>,
     /// Members of the governing epoch whose statements count.
     pub survivors: BTreeSet<PublicKey>,
     /// How many survivors may lie without making the recovery unsafe. If the adopted block carries
     /// a planned record, this is the smaller margin of the two epochs.
     pub margin: i64,
     /// Authors whose statements do not count, each with the reason.
-    pub ignored: Vec<(PublicKey, &'static str)>,
+    pub ignored_authors: Vec<(PublicKey, &'static str)>,
 }
 
-impl Finding {
+impl RecoveryAssessment {
     /// Returns the epoch that the recovery record must succeed.
-    pub fn succeeded(&self) -> Epoch {
-        self.planned.unwrap_or(self.governing)
+    pub fn predecessor_epoch(&self) -> Epoch {
+        self.planned_epoch.unwrap_or(self.governing_epoch)
     }
 
     /// Returns height and hash of the last block before the new epoch: the adopted block if there
     /// is one, and otherwise the head.
     pub fn base(&self) -> (Height, Hash) {
-        match &self.adopted {
+        match &self.adopted_lock {
             Some(lock) => (self.head.next(), lock.block()),
             None => (self.head, self.head_hash),
         }
@@ -89,13 +89,13 @@ impl Finding {
 
 /// Why a set of statements does not permit a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum RecoveryObstacle {
     /// No statement counts.
     #[error("no statements received")]
-    Nobody,
+    NoStatements,
     /// The statements name two final blocks of one height.
     #[error("two blocks are reported as final at height {height}: {} and {}", blocks.0, blocks.1)]
-    TwoHeads {
+    ConflictingHeads {
         /// Height of the blocks.
         height: Height,
         /// Hashes of the blocks.
@@ -106,7 +106,7 @@ pub enum Obstacle {
     UnknownEpoch(Epoch),
     /// Too few members of an epoch are sealed.
     #[error("{have} of {n} validators of epoch {epoch} have sent a statement, {needed} required")]
-    TooFew {
+    TooFewSurvivors {
         /// The epoch.
         epoch: Epoch,
         /// Members whose statements count.
@@ -119,7 +119,7 @@ pub enum Obstacle {
     /// Two different blocks have a proof-of-lock in the same round, so more validators have
     /// equivocated than the chain tolerates.
     #[error("two blocks have a proof in round {round}: {} and {}", blocks.0, blocks.1)]
-    Misbehaviour {
+    ConflictingLocks {
         /// The round.
         round: Round,
         /// The blocks.
@@ -127,15 +127,15 @@ pub enum Obstacle {
     },
 }
 
-impl Obstacle {
+impl RecoveryObstacle {
     /// Returns a stable name, for programs and logs.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Nobody => "nobody",
-            Self::TwoHeads { .. } => "two_heads",
+            Self::NoStatements => "nobody",
+            Self::ConflictingHeads { .. } => "two_heads",
             Self::UnknownEpoch(_) => "unknown_epoch",
-            Self::TooFew { .. } => "too_few",
-            Self::Misbehaviour { .. } => "misbehaviour",
+            Self::TooFewSurvivors { .. } => "too_few",
+            Self::ConflictingLocks { .. } => "misbehaviour",
         }
     }
 }
@@ -168,7 +168,10 @@ fn is_stale(statement: &Statement, all_statements: &[&Statement]) -> bool {
 ///
 /// # Errors
 /// When too few members have sealed, or the statements contradict one another.
-pub fn judge(statements: &[&Statement], sets: &Sets) -> Result<Finding, Obstacle> {
+pub fn assess_statements(
+    statements: &[&Statement],
+    sets: &ValidatorSets,
+) -> Result<RecoveryAssessment, RecoveryObstacle> {
     assess(statements, sets, false)
 }
 
@@ -177,11 +180,18 @@ pub fn judge(statements: &[&Statement], sets: &Sets) -> Result<Finding, Obstacle
 ///
 /// # Errors
 /// When no member has sealed, or the statements contradict one another.
-pub fn judge_forced(statements: &[&Statement], sets: &Sets) -> Result<Finding, Obstacle> {
+pub fn assess_statements_forced(
+    statements: &[&Statement],
+    sets: &ValidatorSets,
+) -> Result<RecoveryAssessment, RecoveryObstacle> {
     assess(statements, sets, true)
 }
 
-fn assess(statements: &[&Statement], sets: &Sets, is_forced: bool) -> Result<Finding, Obstacle> {
+fn assess(
+    statements: &[&Statement],
+    sets: &ValidatorSets,
+    is_forced: bool,
+) -> Result<RecoveryAssessment, RecoveryObstacle> {
     let latest_by_author: BTreeMap<PublicKey, &Statement> = statements
         .iter()
         .map(|statement| (statement.author, *statement))
@@ -206,7 +216,7 @@ fn assess(statements: &[&Statement], sets: &Sets, is_forced: bool) -> Result<Fin
     let governing = highest.governing;
     let governing_set = sets
         .get(&governing)
-        .ok_or(Obstacle::UnknownEpoch(governing))?;
+        .ok_or(RecoveryObstacle::UnknownEpoch(governing))?;
     let survivors = require_survivors(&trusted_statements, governing, governing_set, is_forced)?;
 
     // The lost validators may have finalised one more block. If so, a survivor is locked on it.
@@ -227,25 +237,27 @@ fn assess(statements: &[&Statement], sets: &Sets, is_forced: bool) -> Result<Fin
 
     // If the adopted block carries a planned record, the validators of that record may already have
     // voted above the block. So enough of them must have sealed as well.
-    let mut margin = condition_margin(survivors.len(), governing_set);
+    let mut margin = safety_margin(survivors.len(), governing_set);
     let planned_epoch = adopted_lock.and_then(|lock| lock.carries);
     if let Some(epoch) = planned_epoch {
-        let planned_set = sets.get(&epoch).ok_or(Obstacle::UnknownEpoch(epoch))?;
+        let planned_set = sets
+            .get(&epoch)
+            .ok_or(RecoveryObstacle::UnknownEpoch(epoch))?;
         let planned_survivors =
             require_survivors(&trusted_statements, epoch, planned_set, is_forced)?;
-        margin = margin.min(condition_margin(planned_survivors.len(), planned_set));
+        margin = margin.min(safety_margin(planned_survivors.len(), planned_set));
     }
 
-    Ok(Finding {
+    Ok(RecoveryAssessment {
         head: highest.head,
         head_hash: highest.head_hash,
-        governing,
-        adopted: adopted_lock.cloned(),
-        holders: block_holders,
-        planned: planned_epoch,
+        governing_epoch: governing,
+        adopted_lock: adopted_lock.cloned(),
+        block_holders,
+        planned_epoch,
         survivors,
         margin,
-        ignored,
+        ignored_authors: ignored,
     })
 }
 
@@ -253,19 +265,19 @@ fn assess(statements: &[&Statement], sets: &Sets, is_forced: bool) -> Result<Fin
 /// and on the epoch that follows it.
 fn statement_with_highest_head<'a>(
     statements: &[&'a Statement],
-) -> Result<&'a Statement, Obstacle> {
+) -> Result<&'a Statement, RecoveryObstacle> {
     let highest = statements
         .iter()
         .copied()
         .max_by_key(|statement| statement.head)
-        .ok_or(Obstacle::Nobody)?;
+        .ok_or(RecoveryObstacle::NoStatements)?;
 
     let contradicting = statements
         .iter()
         .filter(|other| other.head == highest.head)
         .find(|other| other.head_hash != highest.head_hash || other.governing != highest.governing);
     if let Some(other) = contradicting {
-        return Err(Obstacle::TwoHeads {
+        return Err(RecoveryObstacle::ConflictingHeads {
             height: highest.head,
             blocks: (highest.head_hash, other.head_hash),
         });
@@ -279,7 +291,7 @@ fn require_survivors(
     epoch: Epoch,
     set: &ValidatorSet,
     is_forced: bool,
-) -> Result<BTreeSet<PublicKey>, Obstacle> {
+) -> Result<BTreeSet<PublicKey>, RecoveryObstacle> {
     let mut survivors = BTreeSet::new();
     for statement in statements {
         // A member that runs on another volume has lost its locks, and does not count.
@@ -291,9 +303,9 @@ fn require_survivors(
         }
     }
 
-    let needed = if is_forced { 1 } else { fewest_survivors(set) };
+    let needed = if is_forced { 1 } else { min_survivors(set) };
     if survivors.len() < needed {
-        return Err(Obstacle::TooFew {
+        return Err(RecoveryObstacle::TooFewSurvivors {
             epoch,
             have: survivors.len(),
             needed,
@@ -307,7 +319,7 @@ fn require_survivors(
 /// the same block.
 fn lock_of_highest_round<'a>(
     locks: &[(&PublicKey, &'a StatedLock)],
-) -> Result<Option<&'a StatedLock>, Obstacle> {
+) -> Result<Option<&'a StatedLock>, RecoveryObstacle> {
     let all_locks = || locks.iter().map(|(_, lock)| *lock);
     let Some(highest) = all_locks().max_by_key(|lock| lock.round()) else {
         return Ok(None);
@@ -316,7 +328,7 @@ fn lock_of_highest_round<'a>(
     let contradicting =
         all_locks().find(|lock| lock.round() == highest.round() && lock.block() != highest.block());
     if let Some(other) = contradicting {
-        return Err(Obstacle::Misbehaviour {
+        return Err(RecoveryObstacle::ConflictingLocks {
             round: highest.round(),
             blocks: (highest.block(), other.block()),
         });

@@ -9,18 +9,18 @@ use crate::{
 
 /// Why a chain rejects a record or a draft. The chain is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misplaced {
+pub enum RecordRejection {
     /// The record has the wrong kind or size, or lacks the authority's signature. The peer that
     /// relayed it is at fault.
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
     /// The record does not follow from its statements, or does not fit this chain.
     #[error(transparent)]
-    Void(#[from] Void),
+    Invalid(#[from] InvalidRecord),
     /// The chain does not reach the base, or the adopted block is not available. The node must
     /// sync, or fetch the block.
     #[error("its base is block {base}, the head is block {head}")]
-    Behind {
+    ChainBehind {
         /// Height of the base.
         base: Height,
         /// Height of the head.
@@ -29,7 +29,7 @@ pub enum Misplaced {
     /// The given block is not the adopted one, or cannot be executed. Either the peer that provided
     /// the block is at fault, or this node is.
     #[error("the adopted block: {0}")]
-    Block(#[from] BlockFault),
+    AdoptedBlock(#[from] BlockFault),
     /// The record is otherwise valid, but the chain holds another block at the base, or blocks
     /// above it. If the record is signed, the process must publish the conflict, keep its data
     /// directory and exit.
@@ -53,22 +53,22 @@ pub enum MalformedRecord {
 
 /// Why a record or draft is invalid in itself, or on this chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Void {
+pub enum InvalidRecord {
     /// The draft is too large.
     #[error("a draft of {0} bytes, at most {MAX_DRAFT_BYTES} allowed")]
-    Size(usize),
+    DraftTooLarge(usize),
     /// A draft of a higher ballot is staged.
     #[error("a draft from the higher ballot {0} is already staged")]
-    Ballot(Ballot),
+    HigherBallotStaged(Ballot),
     /// The draft's record is or was in force.
     #[error("it is already in force")]
-    InForce,
+    AlreadyInForce,
     /// The record is of the wrong kind, or lacks a handover.
     #[error("it has no handover")]
-    Kind,
+    WrongKind,
     /// A later epoch, or another one of the same number, is in force.
     #[error("epoch {number} does not come after epoch {in_force}, which is in force")]
-    Number {
+    NumberTooLow {
         /// Number of the record.
         number: Epoch,
         /// The epoch in force.
@@ -78,7 +78,7 @@ pub enum Void {
     #[error(
         "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
     )]
-    Jump {
+    NumberTooHigh {
         /// Number of the record.
         number: Epoch,
         /// The epoch in force.
@@ -86,13 +86,13 @@ pub enum Void {
     },
     /// The record names a height at which it expires.
     #[error("only planned records expire")]
-    Expiry,
+    HasExpiry,
     /// The members do not form a validator set.
     #[error(transparent)]
     Members(#[from] MembersFault),
     /// The record does not succeed the epoch that is in force after its base.
     #[error("it does not succeed epoch {epoch}, which is in force after block {base}")]
-    Predecessor {
+    WrongPredecessor {
         /// The epoch that the record should succeed.
         epoch: Epoch,
         /// Height of the base.
@@ -103,7 +103,7 @@ pub enum Void {
     Draft(#[from] DraftError),
     /// Too few holders of offline keys, or too few owners of seats, accepted data loss.
     #[error("too few holders of offline keys or owners accepted data loss in epoch {epoch}")]
-    NotAccepted {
+    DataLossNotAccepted {
         /// The epoch that lost its quorum.
         epoch: Epoch,
     },
@@ -114,7 +114,7 @@ pub enum Void {
     #[error(
         "its statements are from epoch {stated}, but block {height} belongs to epoch {governing}"
     )]
-    Governing {
+    WrongGoverningEpoch {
         /// The epoch that the statements name.
         stated: Epoch,
         /// Height above the highest head among the statements.
@@ -152,7 +152,7 @@ pub enum BlockFault {
     },
     /// A statement is wrong about which planned record the block carries.
     #[error("it carries {}, a statement says {}", describe_record(.found), describe_record(.stated))]
-    Carries {
+    WrongPlannedRecord {
         /// Epoch of the record that the block carries.
         found: Option<Epoch>,
         /// Epoch in the statement.
@@ -181,7 +181,7 @@ pub enum Conflict {
         "a record of the authority ends the epoch at block {base}, and this chain has final \
          blocks above it, up to {head}: keep this data directory"
     )]
-    Above {
+    BlocksAboveBase {
         /// Height of the base.
         base: Height,
         /// Height of the head.
@@ -195,45 +195,45 @@ fn describe_record(epoch: &Option<Epoch>) -> String {
     })
 }
 
-impl Misplaced {
+impl RecordRejection {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Malformed(MalformedRecord::Kind(_)) => "record_kind",
             Self::Malformed(MalformedRecord::Size(_)) => "record_size",
             Self::Malformed(MalformedRecord::Signature) => "record_signature",
-            Self::Void(fault) => fault.code(),
-            Self::Behind { .. } => "behind",
-            Self::Block(BlockFault::Size(_)) => "block_size",
-            Self::Block(BlockFault::Undecodable { .. }) => "block_undecodable",
-            Self::Block(BlockFault::Hash { .. }) => "block_hash",
-            Self::Block(BlockFault::Invalid { .. }) => "block_invalid",
-            Self::Block(BlockFault::Carries { .. }) => "block_record",
+            Self::Invalid(fault) => fault.code(),
+            Self::ChainBehind { .. } => "behind",
+            Self::AdoptedBlock(BlockFault::Size(_)) => "block_size",
+            Self::AdoptedBlock(BlockFault::Undecodable { .. }) => "block_undecodable",
+            Self::AdoptedBlock(BlockFault::Hash { .. }) => "block_hash",
+            Self::AdoptedBlock(BlockFault::Invalid { .. }) => "block_invalid",
+            Self::AdoptedBlock(BlockFault::WrongPlannedRecord { .. }) => "block_record",
             Self::Conflict(Conflict::Fork { .. }) => "conflict_fork",
-            Self::Conflict(Conflict::Above { .. }) => "conflict_above",
+            Self::Conflict(Conflict::BlocksAboveBase { .. }) => "conflict_above",
         }
     }
 }
 
-impl Void {
+impl InvalidRecord {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Size(_) => "draft_size",
-            Self::Ballot(_) => "ballot",
-            Self::InForce => "in_force",
-            Self::Kind => "kind",
-            Self::Number { .. } => "number",
-            Self::Jump { .. } => "number_jump",
-            Self::Expiry => "expiry",
+            Self::DraftTooLarge(_) => "draft_size",
+            Self::HigherBallotStaged(_) => "ballot",
+            Self::AlreadyInForce => "in_force",
+            Self::WrongKind => "kind",
+            Self::NumberTooLow { .. } => "number",
+            Self::NumberTooHigh { .. } => "number_jump",
+            Self::HasExpiry => "expiry",
             Self::Members(_) => "members",
-            Self::Predecessor { .. } => "predecessor",
+            Self::WrongPredecessor { .. } => "predecessor",
             Self::Draft(DraftError::Acknowledgements(_)) => "acknowledgements",
             Self::Draft(DraftError::Owners(_)) => "owners",
             Self::Draft(_) => "statements",
-            Self::NotAccepted { .. } => "loss_not_accepted",
+            Self::DataLossNotAccepted { .. } => "loss_not_accepted",
             Self::Restart(fault) => fault.code(),
-            Self::Governing { .. } => "governing",
+            Self::WrongGoverningEpoch { .. } => "governing",
         }
     }
 
@@ -243,7 +243,7 @@ impl Void {
         matches!(
             self,
             Self::Draft(DraftError::Acknowledgements(_))
-                | Self::NotAccepted { .. }
+                | Self::DataLossNotAccepted { .. }
                 | Self::Restart(
                     RestartFault::NotApproved
                         | RestartFault::Owners(OwnerFault::NotApproved { .. })
@@ -256,9 +256,12 @@ impl Void {
     /// elsewhere.
     pub fn accuses_authority(&self) -> bool {
         match self {
-            Self::Jump { .. } | Self::Expiry | Self::Members(_) | Self::NotAccepted { .. } => true,
+            Self::NumberTooHigh { .. }
+            | Self::HasExpiry
+            | Self::Members(_)
+            | Self::DataLossNotAccepted { .. } => true,
             Self::Draft(fault) => fault.accuses_authority(),
-            Self::Restart(fault) => *fault != RestartFault::Alone,
+            Self::Restart(fault) => *fault != RestartFault::SignedByAuthorityOnly,
             _ => false,
         }
     }
@@ -266,23 +269,29 @@ impl Void {
 
 /// Why the validation of a record or draft failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlaceError<E> {
+pub enum RecordValidationError<E> {
     /// The chain rejects the record.
     #[error(transparent)]
-    Misplaced(Misplaced),
+    Rejected(RecordRejection),
     /// The store failed.
     #[error("{0}")]
     Storage(E),
 }
 
-/// Lets `?` convert each kind of rejection directly into a [`PlaceError`].
+/// Lets `?` convert each kind of rejection directly into a [`RecordValidationError`].
 macro_rules! impl_from_rejection {
     ($($reason:ty),*) => {$(
-        impl<E> From<$reason> for PlaceError<E> {
+        impl<E> From<$reason> for RecordValidationError<E> {
             fn from(reason: $reason) -> Self {
-                Self::Misplaced(reason.into())
+                Self::Rejected(reason.into())
             }
         }
     )*};
 }
-impl_from_rejection!(Misplaced, MalformedRecord, Void, BlockFault, Conflict);
+impl_from_rejection!(
+    RecordRejection,
+    MalformedRecord,
+    InvalidRecord,
+    BlockFault,
+    Conflict
+);

@@ -24,14 +24,17 @@ impl ExecuteAdopted for Ledger {
         first.ok_or_else(|| BlockFault::Undecodable { detail: detail() })
     }
 
-    fn execute(&self, block: &[u8]) -> Result<Adopted<()>, PlaceError<Infallible>> {
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         if block.len() < 2 {
             let detail = "not valid".to_owned();
             return Err(BlockFault::Invalid { detail }.into());
         }
-        Ok(Adopted {
+        Ok(ExecutedAdoptedBlock {
             executed: (),
-            carries: None,
+            planned_set: None,
         })
     }
 }
@@ -39,8 +42,8 @@ impl ExecuteAdopted for Ledger {
 /// A chain of epoch 0 with its head at this height, which has block HEAD at H and B at all others.
 fn authorities() -> Authorities {
     Authorities {
-        first: Some(key(100).public()),
-        offline: None,
+        genesis_key: Some(key(100).public()),
+        offline_keys: None,
     }
 }
 
@@ -54,7 +57,7 @@ fn with_block<T>(
     head: Height,
     then: impl FnOnce(&ChainView<'_>) -> T,
 ) -> T {
-    let sets: Sets = [(Epoch(0), sets(4)[&Epoch(0)].clone())].into();
+    let sets: ValidatorSets = [(Epoch(0), sets(4)[&Epoch(0)].clone())].into();
     let hash = |height: Height| if height == place { block } else { B };
     then(&ChainView {
         chain: &CHAIN,
@@ -62,9 +65,9 @@ fn with_block<T>(
         head,
         head_hash: hash(head),
         validators: &Arc::new(sets[&Epoch(0)].clone()),
-        previous: None,
+        previous_validators: None,
         sets: &sets,
-        block_at: &|height| Some(hash(height)),
+        block_hash_at: &|height| Some(hash(height)),
     })
 }
 
@@ -78,11 +81,11 @@ fn sign(draft: EpochRecord, by: &[u8]) -> SignedRecord {
     signed
 }
 
-fn code<T>(placed: Result<T, PlaceError<Infallible>>) -> Option<&'static str> {
+fn code<T>(placed: Result<T, RecordValidationError<Infallible>>) -> Option<&'static str> {
     match placed {
         Ok(_) => None,
-        Err(PlaceError::Misplaced(why)) => Some(why.code()),
-        Err(PlaceError::Storage(never)) => match never {},
+        Err(RecordValidationError::Rejected(why)) => Some(why.code()),
+        Err(RecordValidationError::Storage(never)) => match never {},
     }
 }
 
@@ -96,8 +99,8 @@ fn refused(
     let signed = sign(draft.clone(), &[1, 2, 5]);
     with(head, |view| {
         (
-            code(place_draft(view, ballots, draft, block, &Ledger)),
-            code(place_record(view, &signed, block, &Ledger)),
+            code(validate_draft(view, ballots, draft, block, &Ledger)),
+            code(validate_record(view, &signed, block, &Ledger)),
         )
     })
 }
@@ -110,11 +113,11 @@ fn a_draft_or_record_that_matches_its_statements_is_accepted() {
     let block = [0xa, 1];
     assert_eq!(refused(H, &adopting, Some(&block)), (None, None));
     let placed = with(H, |view| {
-        let placed = place_record(view, &sign(adopting, &[1, 2, 5]), Some(&block), &Ledger);
+        let placed = validate_record(view, &sign(adopting, &[1, 2, 5]), Some(&block), &Ledger);
         placed.unwrap().unwrap()
     });
-    assert!(placed.adopted.is_some());
-    assert_eq!(placed.succeeded.epoch(), Epoch(0));
+    assert!(placed.adopted_block.is_some());
+    assert_eq!(placed.predecessor.epoch(), Epoch(0));
 }
 
 #[test]
@@ -166,7 +169,7 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
     for (head, own, conflict) in [(H, A, "conflict_fork"), (H.next(), HEAD, "conflict_above")] {
         let place = |record: &SignedRecord| {
             with_block((H, own), head, |view| {
-                code(place_record(view, record, None, &Ledger))
+                code(validate_record(view, record, None, &Ledger))
             })
         };
         assert_eq!(place(&sign(good.clone(), &[1, 2, 5])), Some(conflict));
@@ -189,7 +192,7 @@ fn a_record_whose_lock_names_an_unknown_planned_epoch_is_rejected_without_a_conf
     adopting.succeeds = sets(4)[&Epoch(1)].record_hash();
     let record = sign(adopting, &[]);
     let placed = with(H.next(), |view| {
-        code(place_record(view, &record, None, &Ledger))
+        code(validate_record(view, &record, None, &Ledger))
     });
     assert_eq!(placed, Some("predecessor"));
 }
@@ -210,7 +213,7 @@ fn a_record_without_the_authority_signature_or_enough_acknowledgements_is_reject
         ("acknowledgements", resigned),
         ("acknowledgements", sign(good(), &[1, 2])),
     ] {
-        let placed = with(H, |view| place_record(view, &record, None, &Ledger));
+        let placed = with(H, |view| validate_record(view, &record, None, &Ledger));
         assert_eq!(code(placed), Some(expected));
     }
 }
@@ -239,7 +242,9 @@ fn a_record_is_rejected_if_its_adopted_block_is_missing_different_or_invalid() {
 fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
     let mut good = draft(&[1, 2, 5, 6], None);
     let staged = |draft: &EpochRecord, ballots| {
-        let placed = with(H, |view| place_draft(view, ballots, draft, None, &Ledger));
+        let placed = with(H, |view| {
+            validate_draft(view, ballots, draft, None, &Ledger)
+        });
         code(placed)
     };
     for (before, expected) in [(0, None), (1, None), (2, Some("ballot"))] {
@@ -284,10 +289,10 @@ fn a_forced_record_needs_endorsements_and_the_owners_consent() {
         with(head, |view| {
             let view = ChainView {
                 validators: &Arc::new(lost.clone()),
-                sets: &Sets::from([(Epoch(0), lost.clone())]),
+                sets: &ValidatorSets::from([(Epoch(0), lost.clone())]),
                 ..*view
             };
-            code(place_record(&view, &signed, None, &Ledger))
+            code(validate_record(&view, &signed, None, &Ledger))
         })
     };
     assert_eq!(place(H, 4, &[1, 2, 3]), None);
@@ -310,7 +315,7 @@ fn restart(change: impl FnOnce(&mut EpochRecord)) -> SignedRecord {
 /// A chain of epoch 0 whose genesis names three offline keys, two of which decide.
 fn place_with_offline_keys(head: Height, signed: &SignedRecord) -> Option<&'static str> {
     let authorities = Authorities {
-        offline: Some(OfflineKeys {
+        offline_keys: Some(OfflineKeys {
             keys: [101, 102, 103].map(|seed| key(seed).public()).into(),
             threshold: 2,
         }),
@@ -321,14 +326,16 @@ fn place_with_offline_keys(head: Height, signed: &SignedRecord) -> Option<&'stat
             authorities: &authorities,
             ..*view
         };
-        code(place_record(&view, signed, None, &Ledger))
+        code(validate_record(&view, signed, None, &Ledger))
     })
 }
 
 #[test]
 fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
     let place = |head, signed: &SignedRecord| {
-        with(head, |view| code(place_record(view, signed, None, &Ledger)))
+        with(head, |view| {
+            code(validate_record(view, signed, None, &Ledger))
+        })
     };
     assert_eq!(place(H, &restart(|_| {})), None);
     type Change = fn(&mut EpochRecord);
@@ -355,7 +362,13 @@ fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
     assert_eq!(place(H.next(), &restart(|_| {})), goes_on);
     let draft = restart(|_| {}).record;
     let staged = with(H, |view| {
-        code(place_draft(view, (ballot(1), None), &draft, None, &Ledger))
+        code(validate_draft(
+            view,
+            (ballot(1), None),
+            &draft,
+            None,
+            &Ledger,
+        ))
     });
     assert_eq!(staged, Some("kind"));
 }

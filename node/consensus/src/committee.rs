@@ -11,8 +11,8 @@ use crate::{
     input::HeightStart,
     message::{PolkaCertificate, RoundCertificate, RoundCertificateKind, SignedVote, Vote},
     mutant,
-    proposer::{Terms, proposer_order},
-    signatures::Signer,
+    proposer::{LeaderTerms, proposer_order},
+    signatures::ConsensusSigner,
 };
 
 /// The validators of one height, in the order in which they propose.
@@ -23,11 +23,11 @@ pub(crate) struct Committee {
     order: Vec<PublicKey>,
     quorum: usize,
     /// See [`Self::skip_threshold`].
-    skip: usize,
+    round_skip_threshold: usize,
 }
 
 impl Committee {
-    pub(crate) fn new(start: &HeightStart, terms: Terms) -> Self {
+    pub(crate) fn new(start: &HeightStart, terms: LeaderTerms) -> Self {
         let validators = match &start.previous_validators {
             Some(previous) if mutant!(EpochTakenLate) => previous,
             _ => &start.validators,
@@ -46,7 +46,7 @@ impl Committee {
             epoch: validators.epoch(),
             order,
             quorum: validators.quorum() - usize::from(mutant!(QuorumMinusOne)),
-            skip: validators.rule().byzantine_faults(validators.len()) + 1,
+            round_skip_threshold: validators.rule().byzantine_faults(validators.len()) + 1,
         }
     }
 
@@ -59,7 +59,7 @@ impl Committee {
     }
 
     /// Returns the validators' keys, starting with the proposer of round 0.
-    pub(crate) fn order(&self) -> &[PublicKey] {
+    pub(crate) fn proposers(&self) -> &[PublicKey] {
         &self.order
     }
 
@@ -80,13 +80,13 @@ impl Committee {
     /// Returns how many validators must be in a later round before this node skips to that round.
     /// This is Tendermint's f + 1, so at least one of them is correct.
     pub(crate) fn skip_threshold(&self) -> usize {
-        self.skip
+        self.round_skip_threshold
     }
 
     /// Verifies a polka: a quorum of prevotes for one block in one round.
     pub(crate) fn verify_polka(
         &self,
-        signer: &Signer,
+        signer: &ConsensusSigner,
         certificate: &PolkaCertificate,
     ) -> Result<(), CertificateError> {
         let to_prevote = |&(validator, signature): &(PublicKey, Signature)| SignedVote {
@@ -109,7 +109,7 @@ impl Committee {
     /// or a quorum of precommits for any values.
     pub(crate) fn verify_round(
         &self,
-        signer: &Signer,
+        signer: &ConsensusSigner,
         certificate: &RoundCertificate,
     ) -> Result<(), CertificateError> {
         let signatures = &certificate.signatures;
@@ -123,7 +123,7 @@ impl Committee {
         }
 
         let threshold = match certificate.kind {
-            RoundCertificateKind::Skip => self.skip,
+            RoundCertificateKind::Skip => self.round_skip_threshold,
             RoundCertificateKind::Precommit => self.quorum,
         };
         let votes = signatures
@@ -135,7 +135,7 @@ impl Committee {
     /// Verifies a commit certificate: a quorum of precommits for one block in one round.
     pub(crate) fn verify_commit(
         &self,
-        signer: &Signer,
+        signer: &ConsensusSigner,
         certificate: &CommitCertificate,
     ) -> Result<(), CertificateError> {
         let to_precommit = |&(validator, signature): &(PublicKey, Signature)| SignedVote {
@@ -158,7 +158,7 @@ impl Committee {
     /// committee, and that there are at least `threshold` of them.
     fn verify_votes(
         &self,
-        signer: &Signer,
+        signer: &ConsensusSigner,
         votes: impl Iterator<Item = SignedVote> + Clone,
         threshold: usize,
     ) -> Result<(), CertificateError> {
