@@ -37,7 +37,10 @@ impl EffectDigest {
             return;
         }
 
-        let text = format!("{effect:?}");
+        // Block bytes contain escaped quotation marks, which must not pass for the end of a string.
+        let text = format!("{effect:?}")
+            .replace(r"\\", r"\x5c")
+            .replace(r#"\""#, r"\x22");
         (now, performer, discriminant(effect), values_in(&text)).hash(&mut self.hasher);
         self.effects += 1;
     }
