@@ -52,7 +52,14 @@ impl Vote {
         )
     }
 
-    /// Returns a key that sorts one validator's votes in the order in which it must sign them.
+    /// Returns a key that sorts one validator's votes in the order in which it signs them. The
+    /// epoch comes first, because a forced recovery may continue the chain from a lower height.
+    pub fn signing_order(&self) -> (Epoch, Height, Round, VoteKind) {
+        (self.epoch, self.height, self.round, self.kind)
+    }
+
+    /// Returns the step of the protocol that this vote belongs to, ordered by height. The validity
+    /// of recovery records depends on this order, so it cannot change.
     pub fn position(&self) -> (Height, Epoch, Round, VoteKind) {
         (self.height, self.epoch, self.round, self.kind)
     }

@@ -23,8 +23,7 @@ use std::{
 };
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Frontier, Height, PublicKey, QuorumRule, Round, ValidatorSet,
-    VoteKind, sim_assert,
+    CommitCertificate, Epoch, Frontier, Height, PublicKey, QuorumRule, ValidatorSet, sim_assert,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -129,11 +128,11 @@ impl LogEnd {
         let Some(highest_logged) = self.highest_own_vote else {
             return true;
         };
-        if vote.position() == highest_logged.vote.position() {
+        if vote.signing_order() == highest_logged.vote.signing_order() {
             // A different vote for the same round and step cannot have come from this log.
             *vote != highest_logged.vote
         } else {
-            vote.position() > highest_logged.vote.position()
+            vote.signing_order() > highest_logged.vote.signing_order()
         }
     }
 }
@@ -369,7 +368,7 @@ impl HighestVotes {
     /// Keeps an authenticated vote if it is the highest of its validator so far.
     pub(crate) fn note(&mut self, signed: &SignedVote) {
         let highest = self.votes.entry(signed.vote.validator).or_insert(*signed);
-        if signing_order(signed) > signing_order(highest) {
+        if signed.vote.signing_order() > highest.vote.signing_order() {
             *highest = *signed;
         }
     }
@@ -403,11 +402,6 @@ impl HighestVotes {
         self.votes
             .retain(|key, _| current.contains(key) || previous_validators.contains(key));
     }
-}
-
-/// Returns the sort key that decides which of a validator's votes is the highest.
-fn signing_order(signed: &SignedVote) -> (Height, Epoch, Round, VoteKind) {
-    signed.vote.position()
 }
 
 /// Returns the highest vote of each validator in a consensus log. A node answers amnesia checks

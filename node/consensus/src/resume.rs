@@ -106,7 +106,7 @@ impl StartupDecision {
         let highest_own_vote = disk
             .own_votes()
             .filter(|own| own.vote.epoch >= epoch)
-            .max_by_key(|own| own.vote.position());
+            .max_by_key(|own| own.vote.signing_order());
         let log_end = LogEnd {
             complete_from: (next.height, epoch),
             highest_own_vote,
@@ -245,7 +245,7 @@ impl DiskEvidence {
         let reaches_precommit = continues_above_head
             || self
                 .own_votes()
-                .any(|own| own.vote.position() >= precommit.position());
+                .any(|own| own.vote.signing_order() >= precommit.signing_order());
 
         (!reaches_precommit && !mutant!(ShortLogIgnored)).then_some(LossEvidence::ShortLog)
     }

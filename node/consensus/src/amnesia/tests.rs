@@ -1,4 +1,4 @@
-use axolotl_common::{Hash, Signature};
+use axolotl_common::{Hash, Round, Signature, VoteKind};
 
 use super::*;
 use crate::{

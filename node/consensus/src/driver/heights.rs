@@ -58,7 +58,7 @@ impl Driver {
             })
             .filter(|signed| (signed.vote.height, signed.vote.epoch) == height_and_epoch)
             .filter(|signed| signed.vote.validator == me)
-            .max_by_key(|signed| signed.vote.position());
+            .max_by_key(|signed| signed.vote.signing_order());
         let log_end = LogEnd {
             complete_from: height_and_epoch,
             highest_own_vote,

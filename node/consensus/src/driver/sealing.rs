@@ -213,7 +213,7 @@ impl Driver {
 
         let is_highest = self
             .last_own_vote
-            .is_none_or(|last| last.vote.position() < signed.vote.position());
+            .is_none_or(|last| last.vote.signing_order() < signed.vote.signing_order());
         if is_highest {
             self.last_own_vote = Some(*signed);
         }

@@ -737,6 +737,53 @@ fn an_own_vote_that_the_log_lacks_makes_the_node_unfit() {
     );
 }
 
+fn signed_vote(epoch: u64, height: u64, round: u32, validator: u8) -> SignedVote {
+    match vote(epoch, height, round, validator).payload {
+        Payload::Vote(signed) => signed,
+        other => unreachable!("not a vote: {other:?}"),
+    }
+}
+
+/// Returns validator 1 at height 5 of epoch 3, which a forced recovery started. Its log has a vote
+/// of `voter` for height 9 of the abandoned epoch.
+fn after_forced_recovery(voter: u8) -> Driver {
+    let abandoned = LogRecord {
+        epoch: Epoch(2),
+        height: Height(9),
+        entry: LogEntry::Vote(signed_vote(2, 9, 0, voter)),
+    };
+    let set = Arc::new(set(3, &[1, 2, 3, 4]));
+    let first_height = start(5, &set, Some(key(2).public()));
+
+    let mut driver = Driver::new(config(1));
+    driver.replay(Now::ZERO, first_height, vec![abandoned]);
+    for peer in [2, 3] {
+        driver.step(Now::ZERO, testimony(key(peer).public(), None));
+    }
+    driver
+}
+
+#[test]
+fn a_peers_higher_vote_in_an_abandoned_epoch_does_not_hide_its_new_votes() {
+    let mut driver = after_forced_recovery(3);
+
+    driver.step(Now::ZERO, Input::Message(vote(3, 5, 0, 3)));
+
+    let answer = driver.highest_vote_of(&key(3).public());
+    assert_eq!(answer, Some(&signed_vote(3, 5, 0, 3)));
+}
+
+#[test]
+fn an_own_higher_vote_in_an_abandoned_epoch_does_not_hide_a_lost_vote() {
+    let mut driver = after_forced_recovery(1);
+    assert!(driver.is_voter());
+
+    let lost = signed_vote(3, 5, 4, 1);
+    driver.step(Now::ZERO, testimony(key(4).public(), Some(lost)));
+
+    assert!(driver.is_unfit());
+}
+
 #[test]
 fn two_conflicting_own_votes_in_the_log_are_fatal() {
     let set = Arc::new(set(3, &[1]));
