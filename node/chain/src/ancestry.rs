@@ -1,7 +1,8 @@
-//! Proves old blocks by their hashes.
+//! Verifies old blocks by following parent hashes down from a block that is known to be final.
 //!
-//! The block above names the hash of each one, and its header commits to transactions, requests and receipts. So no source is
-//! trusted, and no signature is needed. Hashes do not cover certificates: see [`Certificates`].
+//! Each header names the hash of its parent, and commits to its own transactions, requests and
+//! receipts. So the source of old blocks need not be trusted, and no signature is needed to prove
+//! them. A block's hash does not cover its certificate, though: see [`Certificates`].
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -19,57 +20,69 @@ use super::{
 };
 use crate::epochs::is_signed;
 
-/// One of so many certificates is verified under [`Certificates::Sampled`], which adds a few per cent to an empty block.
-const SAMPLE: u64 = 256;
-/// Bytes of blocks that are worth a thread.
+/// Under [`Certificates::Sampled`], one in this many certificates has its signatures verified. That
+/// adds a few per cent to the cost of an empty block.
+const CERTIFICATE_SAMPLE_STRIDE: u64 = 256;
+/// Bytes of blocks to verify that justify one more thread.
 const BYTES_PER_CORE: usize = 64 << 10;
 
-/// Which certificates of old blocks have their signatures verified. The signers of each are checked in any case.
+/// Selects the certificates of old blocks whose signatures are verified. In either mode, the
+/// signers of every certificate must be a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Certificates {
-    /// All.
+    /// Every certificate.
     Verified,
-    /// A random sample, which exposes a source that forges many. Each is verified when it is [used](crate::certificates).
+    /// A random sample, which exposes a source that forges many certificates. The others are
+    /// verified when they are [used](crate::certificates).
     Sampled,
 }
 
-/// Verifies blocks from newer ones downwards, however old they are.
+/// The lowest of a run of verified blocks. The next older block must be its parent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LowestBlock {
+    pub(super) height: Height,
+    pub(super) parent_hash: B256,
+}
+
+/// Verifies blocks from newer to older ones, across any number of epochs.
 #[derive(Debug)]
 pub(super) struct Ancestry {
     spec: Arc<ChainSpec>,
-    /// The validators of each epoch, with the first height that they governed, ascending.
+    /// The validators of each epoch, with the first height that they governed, in ascending order.
     sets: Vec<(Height, ValidatorSet)>,
-    /// Heights of the blocks that begin epochs: their proofs were verified when they were followed.
+    /// Heights of the blocks that begin epochs. The [`Follower`] has verified their proofs.
     known: Vec<u64>,
     cores: Cores,
     certificates: Certificates,
-    /// Whether the sender of every transaction is recovered.
+    /// Whether the sender of every transaction is recovered from its signature.
     with_senders: bool,
 }
 
-/// A verified block.
+/// An old block that is proven to belong to this chain.
 #[derive(Debug)]
 pub(super) struct Verified {
-    /// Unless `has_senders`, only its contract creations have their real senders.
     pub(super) block: Block,
+    /// Whether every transaction has its real sender. Otherwise only contract creations do.
     pub(super) has_senders: bool,
     pub(super) hash: B256,
-    /// The encoded block; `None` if the block log holds it already, with its receipts.
+    /// The encoded block, to be written to the block log. `None` if the log already holds the block
+    /// with its receipts.
     pub(super) bytes: Option<Bytes>,
     pub(super) proof: BlockProof,
+    /// `None` if the source did not have the receipts.
     pub(super) receipts: Option<Vec<Receipt>>,
 }
 
 impl Ancestry {
-    /// Begins at the genesis, where the follower stands.
+    /// Creates a verifier that knows only the first epoch. `follower` must be at the genesis.
     pub(super) fn new(
         spec: Arc<ChainSpec>,
         follower: &Follower,
         certificates: Certificates,
     ) -> Self {
-        let first = ValidatorSet::clone(&follower.tip().head.validators);
+        let genesis_validators = ValidatorSet::clone(&follower.tip().head.validators);
         Self {
-            sets: vec![(spec.origin().first_block(), first)],
+            sets: vec![(spec.origin().first_block(), genesis_validators)],
             spec,
             known: Vec::new(),
             cores: Cores::available(),
@@ -78,7 +91,7 @@ impl Ancestry {
         }
     }
 
-    /// Sets whether every sender is recovered, as the index by address needs.
+    /// Sets whether the sender of every transaction is recovered, which the address index needs.
     pub(super) fn with_senders(self, with_senders: bool) -> Self {
         Self {
             with_senders,
@@ -90,80 +103,103 @@ impl Ancestry {
         self.certificates
     }
 
-    /// Returns the height of the last block that was noted.
+    /// Returns the height of the highest known block that begins an epoch.
     pub(super) fn last_noted(&self) -> Option<u64> {
         self.known.last().copied()
     }
 
-    /// Notes the epoch that begins with the last block that was followed.
+    /// Adds the epoch that begins with the block that `follower` has just verified.
     pub(super) fn note(&mut self, follower: &Follower) {
         let head = &follower.tip().head;
-        let governed = head.previous_validators.as_ref();
-        let governed = governed.unwrap_or(&head.validators);
-        let last = self.sets.last().map(|(_, set)| set.epoch());
-        // The validators of a record between two blocks have decided the upper one, which carries it.
-        if head.certificate.is_some() && last != Some(governed.epoch()) {
-            let set = ValidatorSet::clone(governed);
-            self.sets.push((head.height(), set));
+
+        // A record between two blocks already governs the upper block, which carries the record. So
+        // the validators who decided this block may belong to an epoch that is not listed yet.
+        let deciding_validators = head
+            .previous_validators
+            .as_ref()
+            .unwrap_or(&head.validators);
+        let last_listed_epoch = self.sets.last().map(|(_, set)| set.epoch());
+        if head.certificate.is_some() && last_listed_epoch != Some(deciding_validators.epoch()) {
+            self.sets
+                .push((head.height(), ValidatorSet::clone(deciding_validators)));
         }
-        let set = ValidatorSet::clone(&head.validators);
-        self.sets.push((head.height().next(), set));
+
+        let next_validators = ValidatorSet::clone(&head.validators);
+        self.sets.push((head.height().next(), next_validators));
         self.known.push(head.header.number);
     }
 
-    /// Verifies blocks that end right below `oldest`, a height with the hash of the block below it, in the order of their
-    /// heights. Returns them, the newest first, with what `oldest` is then. `own` returns the proof that this node has of a block.
+    /// Verifies `blocks`, which are in ascending order and end with the parent of `lowest`. Returns
+    /// the verified blocks, newest first, and the new lowest block.
+    ///
+    /// `local_proof` returns the proof that this node has stored for a height, if any.
     ///
     /// # Errors
-    /// [`StorageError::Repair`] when one of them is not the block of this chain, or not proven.
+    /// [`StorageError::Repair`] if a block does not belong to this chain, or its proof is invalid.
     pub(super) fn verify(
         &self,
-        oldest: (Height, B256),
+        mut lowest: LowestBlock,
         blocks: &[Replacement],
-        own: &(dyn Fn(Height) -> Option<BlockProof> + Sync),
-    ) -> Result<(Vec<Verified>, (Height, B256)), StorageError> {
-        let (mut height, mut hash) = oldest;
-        let heights = (1..).map(|below| Height(height.0.saturating_sub(below)));
-        let placed: Vec<_> = heights.zip(blocks.iter().rev()).collect();
-        let bytes = blocks.iter().map(|given| given.block.len()).sum();
-        // The source must not know which certificates are verified. A short batch has one too.
-        let stride = SAMPLE.min(blocks.len().max(1) as u64);
-        let sampled = RandomState::new().hash_one(height) % stride;
-        let checked = self
-            .cores
-            .for_work(bytes, BYTES_PER_CORE)
-            .map(&placed, |(height, given)| {
-                let in_full =
-                    self.certificates == Certificates::Verified || height.0 % stride == sampled;
-                let block = decode(&self.spec, &given.block, self.with_senders)?;
-                let hash = block.hash();
-                Ok::<_, RepairFault>((
-                    hash,
-                    self.check(*height, (block, hash), given, own, in_full),
-                ))
-            });
-        let mut verified = Vec::with_capacity(blocks.len());
-        for checked in checked {
-            height = Height(height.0.saturating_sub(1));
-            let linked = checked.and_then(|(found, one)| match found == hash {
-                true => one,
-                false => Err(RepairFault::OtherBlock(found)),
-            });
-            let one = linked.map_err(|why| StorageError::Repair { height, why })?;
-            hash = one.block.header.parent_hash;
-            verified.push(one);
+        local_proof: &(dyn Fn(Height) -> Option<BlockProof> + Sync),
+    ) -> Result<(Vec<Verified>, LowestBlock), StorageError> {
+        let top = lowest.height;
+        let descending_heights = (1..).map(|depth| Height(top.0.saturating_sub(depth)));
+        let newest_first: Vec<_> = descending_heights.zip(blocks.iter().rev()).collect();
+
+        // The sample is random, so that the source cannot know which certificates it may forge.
+        // The stride shrinks for a short batch, so that every batch has a sampled certificate.
+        let stride = CERTIFICATE_SAMPLE_STRIDE.min(blocks.len().max(1) as u64);
+        let sampled_remainder = RandomState::new().hash_one(top) % stride;
+
+        // Check the blocks in parallel, each independently of its neighbours.
+        let total_bytes = blocks.iter().map(|received| received.block.len()).sum();
+        let cores = self.cores.for_work(total_bytes, BYTES_PER_CORE);
+        let outcomes = cores.map(&newest_first, |(height, received)| {
+            let verify_signatures = self.certificates == Certificates::Verified
+                || height.0 % stride == sampled_remainder;
+            let block = decode(&self.spec, &received.block, self.with_senders)?;
+            let hash = block.hash();
+            let checked = self.check_block(
+                *height,
+                block,
+                hash,
+                received,
+                local_proof,
+                verify_signatures,
+            );
+            Ok::<_, RepairFault>((hash, checked))
+        });
+
+        // Then require each block to be the parent of the block above it.
+        let mut verified_blocks = Vec::with_capacity(blocks.len());
+        for outcome in outcomes {
+            let height = Height(lowest.height.0.saturating_sub(1));
+            let refused = |why: RepairFault| StorageError::Repair { height, why };
+
+            let (hash, checked) = outcome.map_err(refused)?;
+            if hash != lowest.parent_hash {
+                return Err(refused(RepairFault::OtherBlock(hash)));
+            }
+            let verified = checked.map_err(refused)?;
+
+            lowest = LowestBlock {
+                height,
+                parent_hash: verified.block.header.parent_hash,
+            };
+            verified_blocks.push(verified);
         }
-        Ok((verified, (height, hash)))
+        Ok((verified_blocks, lowest))
     }
 
-    /// Checks everything about a block but its link to the one above.
-    fn check(
+    /// Checks everything about a block, except that it is the parent of the block above it.
+    fn check_block(
         &self,
         height: Height,
-        (block, hash): (Block, B256),
-        given: &Replacement,
-        own: &dyn Fn(Height) -> Option<BlockProof>,
-        in_full: bool,
+        block: Block,
+        hash: B256,
+        received: &Replacement,
+        local_proof: &dyn Fn(Height) -> Option<BlockProof>,
+        verify_signatures: bool,
     ) -> Result<Verified, RepairFault> {
         if block.header.number != height.0 {
             return Err(RepairFault::OtherBlock(hash));
@@ -171,71 +207,97 @@ impl Ancestry {
         if !has_body(&block) {
             return Err(RepairFault::OtherBody);
         }
-        let is_known = self.known.binary_search(&height.0).is_ok();
-        let own = is_known.then(|| own(height)).flatten();
-        let is_verified = own.is_some();
-        let proof = own.unwrap_or_else(|| given.proof.clone());
+
+        // For a block that begins an epoch, prefer the proof that this node has already verified
+        // and stored to the proof from the source.
+        let begins_epoch = self.known.binary_search(&height.0).is_ok();
+        let stored_proof = if begins_epoch {
+            local_proof(height)
+        } else {
+            None
+        };
+        let is_proof_verified = stored_proof.is_some();
+        let proof = stored_proof.unwrap_or_else(|| received.proof.clone());
+
         if proof.block() != Some(Hash(hash.0)) || proof.height() != height {
             return Err(RepairFault::OtherProof);
         }
-        if !is_verified {
-            self.check_proof(&proof, is_known, in_full)?;
+        if !is_proof_verified {
+            self.check_proof(&proof, begins_epoch, verify_signatures)?;
         }
+
         Ok(Verified {
-            receipts: given.receipts_of(&block)?,
+            receipts: received.receipts_of(&block)?,
             has_senders: self.with_senders,
             block,
             hash,
-            bytes: Some(given.block.clone()),
+            bytes: Some(received.block.clone()),
             proof,
         })
     }
 
-    /// Checks the proof of a block whose hash is known.
+    /// Checks a proof against the validators of its height. The signatures for a block that begins
+    /// an epoch are always verified.
     fn check_proof(
         &self,
         proof: &BlockProof,
         begins_epoch: bool,
-        in_full: bool,
+        verify_signatures: bool,
     ) -> Result<(), RepairFault> {
-        let (spec, height) = (&self.spec, proof.height());
-        let after = self.sets.partition_point(|(first, _)| *first <= height);
-        let set = after.checked_sub(1).and_then(|at| self.sets.get(at));
-        let (_, set) = set.ok_or(RepairFault::OtherProof)?;
-        let known = self.sets.iter().map(|(_, set)| set);
+        let height = proof.height();
+        let started_epochs = self
+            .sets
+            .partition_point(|(first_height, _)| *first_height <= height);
+        let (_, validators) = started_epochs
+            .checked_sub(1)
+            .and_then(|index| self.sets.get(index))
+            .ok_or(RepairFault::OtherProof)?;
+
         match proof {
-            BlockProof::Certificate(certificate) if in_full || begins_epoch => {
-                Ok(certificate.verify(&spec.chain, set)?)
+            BlockProof::Certificate(certificate) => {
+                if verify_signatures || begins_epoch {
+                    certificate.verify(&self.spec.chain, validators)?;
+                } else {
+                    certificate.check_signers(validators)?;
+                }
             }
-            BlockProof::Certificate(certificate) => Ok(certificate.check_signers(set)?),
-            // Its place was checked when the epochs were followed.
-            BlockProof::Record(signed) if begins_epoch && is_signed(spec, set, known, signed) => {
-                Ok(())
+            BlockProof::Record(signed) => {
+                // Following the epochs has already shown that one begins at this block, so only the
+                // authority's signature on the adopting record is left to check.
+                let known_sets = self.sets.iter().map(|(_, set)| set);
+                if !begins_epoch || !is_signed(&self.spec, validators, known_sets, signed) {
+                    return Err(RepairFault::OtherProof);
+                }
             }
-            BlockProof::Record(_) => Err(RepairFault::OtherProof),
         }
+        Ok(())
     }
 }
 
-/// Decodes a final block. Without `with_senders`, only the senders that its receipts depend on are recovered.
+/// Decodes a final block. Recovering senders is slow, so unless `recover_all_senders` is set, only
+/// contract creations get their real sender, and other transactions the zero address.
 pub(super) fn decode(
     spec: &ChainSpec,
     bytes: &[u8],
-    with_senders: bool,
+    recover_all_senders: bool,
 ) -> Result<Block, BlockError> {
-    let decode = |raw: &[u8]| {
-        if !with_senders {
+    let decode_transaction = |raw: &[u8]| {
+        if !recover_all_senders {
             let tx = Transaction::from_stored(raw, Address::ZERO)?;
-            // The receipt of a creation holds an address that follows from the sender.
+            // A creation needs its sender, to verify the contract address in its receipt.
             if !tx.is_create() {
                 return Ok(tx);
             }
         }
         Transaction::decode(raw, spec.chain.id)
     };
-    let at = |(index, raw): (usize, &&[u8])| {
-        let tx = decode(raw).map(Tx::new);
-        tx.map_err(|source| BlockError::Transaction { index, source })
+    let decode_at_index = |(index, raw): (usize, &&[u8])| {
+        decode_transaction(raw)
+            .map(Tx::new)
+            .map_err(|source| BlockError::Transaction { index, source })
     };
-    Block::decode_with(bytes, |raws| raws.iter().enumerate().map(at).collect())
+
+    Block::decode_with(bytes, |encoded| {
+        encoded.iter().enumerate().map(decode_at_index).collect()
+    })
 }

@@ -1,4 +1,5 @@
-//! Applies a proven block with its records. Sync, the regaining of lost blocks and a restore all come through here.
+//! Imports a block that is already final, with its proof and epoch records. Catching up, fetching
+//! lost blocks again and restoring a backup all use this module.
 
 use alloy_primitives::B256;
 use axolotl_common::{
@@ -11,13 +12,13 @@ use axolotl_ledger::{
 
 use crate::{Activated, Chain, FatalFault, RawBlock, RecordError, ReplayError, StorageError};
 
-/// Why a block was not applied: the fault of its source.
+/// Why a block was not imported. The source of the block is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// Blocks before it are missing.
     #[error("a gap before height {0}")]
     Gap(Height),
-    /// A record ahead of it, or the one that adopts it, has no place on this chain.
+    /// A record that precedes or adopts the block is not valid on this chain.
     #[error("a record of block {height}: {why}")]
     Record {
         /// Height of the block.
@@ -25,7 +26,7 @@ pub enum Rejection {
         /// Fault of the record.
         why: RecordRejection,
     },
-    /// The record that should make it final adopts another block.
+    /// The record that should make the block final does not adopt it.
     #[error("the record of block {0} does not adopt it")]
     NotAdopted(Height),
     /// The certificate is not valid.
@@ -36,13 +37,13 @@ pub enum Rejection {
         /// Fault of the certificate.
         why: CertificateError,
     },
-    /// The certificate is of another block.
+    /// The certificate is for another block.
     #[error("block and certificate of height {0} differ")]
     OtherBlock(Height),
     /// The bytes are not a block.
     #[error("block of height {height}: {why}")]
     Undecodable {
-        /// Height by the certificate.
+        /// Height that the certificate names.
         height: Height,
         /// Cause.
         why: Box<BlockError>,
@@ -50,18 +51,18 @@ pub enum Rejection {
     /// The block is invalid.
     #[error("block of height {height}: invalid block: {why}")]
     Invalid {
-        /// Height by the certificate.
+        /// Height that the certificate names.
         height: Height,
         /// Cause.
         why: Box<InvalidBlock>,
     },
 }
 
-/// The execution of a final block on the tip, unless its bytes do not decode.
+/// The result of decoding a final block (outer error) and executing it on the tip (inner error).
 pub type Execution = Result<Result<ExecutedBlock, ExecutionError>, BlockError>;
 
-/// The transactions of a block that was applied, or why it was not.
-type Applied = Result<Vec<Tx>, Rejection>;
+/// The transactions of the block that was imported, or why it was rejected.
+type ImportOutcome = Result<Vec<Tx>, Rejection>;
 
 /// Verifies and applies blocks that are already final. Returned by [`Chain::importer`].
 #[derive(Clone, Copy, Debug)]
@@ -70,59 +71,70 @@ pub struct BlockImporter<'a> {
 }
 
 impl BlockImporter<'_> {
-    /// Puts the records ahead of a block into force, verifies its proof, executes it and appends it. A block that the chain has is
-    /// ignored. `execute` gets the proven hash, so that a caller can reuse the execution for a vote.
+    /// Activates the records that precede a block, verifies the block's proof, executes the block
+    /// and appends it. Ignores a block that the chain already has.
     ///
-    /// Called on the thread that appends, which [publishes](Chain::publish) afterwards.
+    /// `execute` gets the proven hash, so that the caller can reuse an execution that it made for a
+    /// vote. Must be called on the thread that appends, which then [publishes](Chain::publish).
     ///
     /// # Errors
-    /// The outer error is final: the process must end.
+    /// The outer error is fatal: the process must end.
     pub fn apply(
         &self,
         raw: &RawBlock,
         execute: impl FnOnce(&B256) -> Execution,
-    ) -> Result<Applied, StorageError> {
-        let (height, next) = (raw.proof.height(), self.chain.tip().height().next());
-        if height != next {
-            return Ok((height < next).then(Vec::new).ok_or(Rejection::Gap(height)));
+    ) -> Result<ImportOutcome, StorageError> {
+        let height = raw.proof.height();
+        let next_height = self.chain.tip().height().next();
+        if height < next_height {
+            return Ok(Ok(Vec::new()));
         }
+        if height > next_height {
+            return Ok(Err(Rejection::Gap(height)));
+        }
+
         for signed in &raw.records {
-            if let Err(why) = self.apply_record(height, signed, None)? {
-                return Ok(Err(why));
+            if let Err(rejection) = self.apply_record(height, signed, None)? {
+                return Ok(Err(rejection));
             }
         }
+
         match &raw.proof {
             BlockProof::Certificate(certificate) => self.apply_decided(certificate, execute),
             BlockProof::Record(signed) => {
-                Ok(match self.apply_record(height, signed, Some(&raw.block))? {
-                    Ok(_) if self.chain.tip().height() != height => {
-                        Err(Rejection::NotAdopted(height))
-                    }
-                    applied => applied,
-                })
+                // A record can be accepted without adopting this block, for example because it is
+                // already in force. Only a tip that has moved shows that the block was applied.
+                let outcome = self.apply_record(height, signed, Some(&raw.block))?;
+                if outcome.is_ok() && self.chain.tip().height() != height {
+                    return Ok(Err(Rejection::NotAdopted(height)));
+                }
+                Ok(outcome)
             }
         }
     }
 
-    /// Verifies, executes and publishes the blocks above the tip of a chain that no node runs.
+    /// Verifies, executes and publishes blocks above the tip, on a chain that no node is running.
     ///
     /// # Errors
-    /// At the first block that does not follow.
+    /// At the first block that does not extend the chain.
     pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
         for raw in blocks {
-            let block = || Block::decode(&raw.block, self.chain.spec().chain.id, &|_| None);
-            self.apply(raw, |_| Ok(self.chain.execute(block()?, &Unlimited)))??;
+            self.apply(raw, |_| {
+                let block = Block::decode(&raw.block, self.chain.spec().chain.id, &|_| None)?;
+                Ok(self.chain.execute(block, &Unlimited))
+            })??;
         }
         Ok(self.chain.publish()?)
     }
 
+    /// Activates a recovery or forced record that came with the block at `height`.
     fn apply_record(
         &self,
         height: Height,
         signed: &SignedRecord,
-        block: Option<&[u8]>,
-    ) -> Result<Applied, StorageError> {
-        match self.chain.recovery().activate(signed, block) {
+        adopted_block: Option<&[u8]>,
+    ) -> Result<ImportOutcome, StorageError> {
+        match self.chain.recovery().activate(signed, adopted_block) {
             Ok(Activated::Now {
                 adopted: Some(stored),
             }) => Ok(Ok(stored.block.transactions.clone())),
@@ -132,21 +144,21 @@ impl BlockImporter<'_> {
         }
     }
 
+    /// Verifies a commit certificate, and executes and appends the block that it proves.
     fn apply_decided(
         &self,
         certificate: &CommitCertificate,
         execute: impl FnOnce(&B256) -> Execution,
-    ) -> Result<Applied, StorageError> {
-        let (chain, height, hash) = (
-            &self.chain.spec().chain,
-            certificate.height,
-            B256::from(certificate.block.0),
-        );
-        if let Err(why) = certificate.verify(chain, &self.chain.tip().validators) {
+    ) -> Result<ImportOutcome, StorageError> {
+        let height = certificate.height;
+        let proven_hash = B256::from(certificate.block.0);
+        let spec = self.chain.spec();
+        if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().validators) {
             return Ok(Err(Rejection::Certificate { height, why }));
         }
-        let executed = match execute(&hash) {
-            Ok(executed) => executed,
+
+        let execution_result = match execute(&proven_hash) {
+            Ok(result) => result,
             Err(why) => {
                 return Ok(Err(Rejection::Undecodable {
                     height,
@@ -154,10 +166,11 @@ impl BlockImporter<'_> {
                 }));
             }
         };
-        let executed = match executed {
-            Ok(executed) if executed.hash == hash => executed,
+        let executed = match execution_result {
+            Ok(executed) if executed.hash == proven_hash => executed,
             Ok(_) => return Ok(Err(Rejection::OtherBlock(height))),
-            // The body may be garbage under a good header. If it is not, other sources' copies will fail too.
+            // Blame the source, which may have sent a false body with the certified header. If the
+            // block itself is invalid, the copies from all other sources will fail too.
             Err(ExecutionError::Invalid(why)) => {
                 return Ok(Err(Rejection::Invalid {
                     height,
@@ -170,6 +183,7 @@ impl BlockImporter<'_> {
                 return Err(StorageError::fatal(FatalFault::Interrupted));
             }
         };
+
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate.clone())?;
         Ok(Ok(transactions))

@@ -1,6 +1,9 @@
-//! Adds the older blocks to a chain that began with the state of another node.
+//! Adds the older blocks that a node has skipped by state sync.
 //!
-//! They come downwards, and are proven by [their hashes](crate::ancestry).
+//! Blocks are added from the oldest held block downwards, and are proven by
+//! [their hashes](crate::ancestry). A block is *held* once it is in the block log and indexed, and
+//! all blocks above it are too. The log may have further blocks below the oldest held one, which
+//! need only be indexed instead of being fetched again.
 
 use std::ops::RangeInclusive;
 
@@ -14,104 +17,131 @@ use axolotl_storage::{
 
 use super::{
     Chain, Inner, Replacement, StorageError,
-    ancestry::{Ancestry, Certificates, Verified},
+    ancestry::{Ancestry, Certificates, LowestBlock, Verified},
     error::RepairFault,
     follow::{Follower, begins_epoch},
     priority::at_low_priority,
 };
 
-/// Blocks with records that are looked up at a time.
-const EPOCHS: usize = 512;
-/// Blocks of this node's own that are taken in at a time, and bytes of transactions after which there are fewer: they are held
-/// in memory until their index entries are written.
-const OWN_BLOCKS: usize = 1_024;
-const OWN_BYTES: u64 = 32 << 20;
+/// Limit on the blocks that begin epochs which one lookup in the store returns.
+const EPOCH_BLOCKS_PER_LOOKUP: usize = 512;
+/// Limit on a batch of blocks from this node's own log, which stays in memory until it is indexed.
+const MAX_LOGGED_BATCH_BLOCKS: usize = 1_024;
+/// Such a batch also ends once its transactions have this many bytes.
+const MAX_LOGGED_BATCH_BYTES: u64 = 32 << 20;
 
-/// Adds older blocks.
+/// Verifies the blocks below the chain's oldest block, and adds them to the chain.
 #[derive(Debug)]
 pub struct Backfill {
     chain: Chain,
     ancestry: Ancestry,
-    /// Lowest block that the chain holds, and the hash of the one below it.
-    oldest: (Height, B256),
-    /// The blocks right below it that are verified and not written yet, the newest first.
+    /// The chain's oldest block, as this backfill last read or wrote it.
+    oldest: LowestBlock,
+    /// The verified blocks directly below the oldest block that are not written yet, newest first.
     verified: Vec<Verified>,
 }
 
 impl Backfill {
-    /// Begins below the oldest block, after the epochs were followed up to the last checkpoint.
+    /// Starts a backfill below the chain's oldest block. First follows the epochs up to the last
+    /// checkpoint, to learn the validators of every height.
     ///
     /// # Errors
-    /// When a block cannot be read, or does not follow: the log is damaged then.
+    /// If the log is damaged, so that a block cannot be read or does not follow from earlier ones.
     pub fn new(chain: Chain) -> Result<Self, StorageError> {
         Self::with(chain, Certificates::Sampled)
     }
 
+    /// Starts a backfill like [`Self::new`], with a choice of which certificates are verified.
     pub(super) fn with(chain: Chain, certificates: Certificates) -> Result<Self, StorageError> {
         let mut follower = Follower::new(chain.spec().clone());
         let mut ancestry = Ancestry::new(chain.spec().clone(), &follower, certificates)
             .with_senders(chain.inner.layers.store().has_addresses());
+
         let base = chain.inner.layers.base();
         loop {
             let after = ancestry.last_noted().unwrap_or(0);
-            let heights = base.epoch_blocks(after, EPOCHS)?;
-            if heights.is_empty() {
+            let epoch_heights = base.epoch_blocks(after, EPOCH_BLOCKS_PER_LOOKUP)?;
+            if epoch_heights.is_empty() {
                 break;
             }
-            for height in heights {
+
+            for height in epoch_heights {
                 let refused = |why: RepairFault| StorageError::Repair {
                     height: Height(height),
                     why,
                 };
-                let raw = chain.inner.raw_block(Height(height))?;
-                let raw = raw.ok_or_else(|| refused(RepairFault::OtherBody))?;
-                follower.follow(&raw).map_err(|why| {
+                let Some(raw) = chain.inner.raw_block(Height(height))? else {
+                    return Err(refused(RepairFault::OtherBody));
+                };
+                if let Err(why) = follower.follow(&raw) {
                     tracing::error!(%height, %why, "cannot follow the chain's epochs");
-                    refused(RepairFault::OtherProof)
-                })?;
+                    return Err(refused(RepairFault::OtherProof));
+                }
                 ancestry.note(&follower);
             }
         }
-        let oldest = chain.oldest_block();
-        let below = parent_of(&chain.inner, oldest)?;
+
+        let height = chain.oldest_block();
+        let parent_hash = parent_hash_of(&chain.inner, height)?;
         Ok(Self {
-            oldest: (oldest, below),
+            oldest: LowestBlock {
+                height,
+                parent_hash,
+            },
             chain,
             ancestry,
             verified: Vec::new(),
         })
     }
 
-    /// Takes in blocks right below the oldest one that lie in this node's log: it executed them before it copied a state, or
-    /// a crash came before they were noted. Returns whether there were some, and perhaps are more.
+    /// Adds a batch of the next older blocks from this node's own log, down to `floor` at most.
+    /// Returns whether any blocks were added, in which case there may be more.
+    ///
+    /// The log has such blocks if the node executed them before a state sync, or if a crash
+    /// interrupted an earlier backfill.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub fn take_own(&mut self, floor: Height) -> Result<bool, StorageError> {
-        let inner = &self.chain.inner;
-        let (mut own, mut bytes, mut lowest) = (Vec::new(), 0, self.lowest());
         let floor = floor.max(self.chain.origin().first_block());
-        while lowest.0 > floor && own.len() < OWN_BLOCKS && bytes < OWN_BYTES {
-            let height = Height(lowest.0.0 - 1);
-            let stored = match inner.stored(height) {
-                Ok(Some(stored)) if stored.hash == lowest.1 && !stored.receipts_lost => stored,
-                Ok(_) | Err(StorageError::Damaged { .. }) => break,
+        let mut lowest = self.lowest_verified();
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
+
+        while lowest.height > floor
+            && batch.len() < MAX_LOGGED_BATCH_BLOCKS
+            && batch_bytes < MAX_LOGGED_BATCH_BYTES
+        {
+            // Stop at the first block that is missing, damaged or incomplete: it must be fetched.
+            let height = Height(lowest.height.0 - 1);
+            let stored = match self.chain.inner.stored(height) {
+                Ok(Some(stored)) => stored,
+                Ok(None) | Err(StorageError::Damaged { .. }) => break,
                 Err(error) => return Err(error),
             };
+            if stored.hash != lowest.parent_hash || stored.receipts_lost {
+                break;
+            }
             let Some(proof) = stored.proof else {
                 break;
             };
-            lowest = (height, stored.block.header.parent_hash);
+
+            lowest = LowestBlock {
+                height,
+                parent_hash: stored.block.header.parent_hash,
+            };
             let transactions = &stored.block.transactions;
-            bytes += transactions
+            batch_bytes += transactions
                 .iter()
                 .map(|tx| tx.raw().len() as u64)
                 .sum::<u64>();
-            // Such a block may be there without receipts, from when the epochs were followed.
-            let begins_epoch = begins_epoch(&stored.block.header, &proof);
-            let is_logged = !(begins_epoch && transactions.is_empty());
-            own.push(Verified {
-                bytes: (!is_logged).then(|| stored.block.encode().into()),
+
+            // State sync logs the blocks that begin epochs without receipts. An empty block does
+            // not count as having lost them, so it gets here, and is logged again with receipts.
+            let must_log_again =
+                begins_epoch(&stored.block.header, &proof) && transactions.is_empty();
+            batch.push(Verified {
+                bytes: must_log_again.then(|| stored.block.encode().into()),
                 block: stored.block,
                 has_senders: true,
                 hash: stored.hash,
@@ -119,69 +149,93 @@ impl Backfill {
                 receipts: Some(stored.receipts),
             });
         }
-        self.verified.append(&mut own);
+
+        self.verified.append(&mut batch);
         self.write()
     }
 
-    /// Returns the heights of the blocks to fetch next, at most so many, without those that [`Backfill::take_own`] may take in
-    /// afterwards; `None` when all from `floor` on are there, or when the oldest block is another one since: another state was
-    /// adopted, or old blocks were dropped.
-    pub fn wanted(&self, most: u64, floor: Height) -> Option<RangeInclusive<u64>> {
-        if self.chain.oldest_block() != self.oldest.0 {
+    /// Returns the heights to fetch next, at most `max_blocks` of them. The range ends above any
+    /// block that [`Backfill::take_own`] may add afterwards.
+    ///
+    /// Returns `None` if the chain holds all blocks from `floor` on, or if another state sync or
+    /// pruning has moved the chain's oldest block, which ends this backfill.
+    pub fn wanted(&self, max_blocks: u64, floor: Height) -> Option<RangeInclusive<u64>> {
+        if self.chain.oldest_block() != self.oldest.height {
             return None;
         }
-        let last = self.oldest.0.0.checked_sub(1)?;
+
+        let last = self.oldest.height.0.checked_sub(1)?;
         let Height(floor) = floor.max(self.chain.origin().first_block());
-        let lowest = floor.max(last.saturating_sub(most - 1));
-        let is_own = |height: &u64| {
+        if last < floor {
+            return None;
+        }
+        let lowest_allowed = floor.max(last.saturating_sub(max_blocks - 1));
+
+        let is_logged_with_receipts = |height: &u64| {
             let read = self.chain.inner.blocks.read(Height(*height));
-            read.is_ok_and(|own| own.is_some_and(|own| own.encoded_receipts().is_some()))
+            matches!(read, Ok(Some(record)) if record.encoded_receipts().is_some())
         };
-        let own = (lowest..last).rev().find(is_own);
-        (last >= floor).then(|| own.map_or(lowest, |own| own + 1)..=last)
+        let highest_logged = (lowest_allowed..last).rev().find(is_logged_with_receipts);
+        let first = highest_logged.map_or(lowest_allowed, |logged| logged + 1);
+        Some(first..=last)
     }
 
-    /// Returns the lowest block that is held or verified, and the hash of the one below it.
-    fn lowest(&self) -> (Height, B256) {
-        self.verified.last().map_or(self.oldest, |lowest| {
-            let header = &lowest.block.header;
-            (Height(header.number), header.parent_hash)
-        })
+    /// Returns the lowest block that is either held, or verified and waiting to be written.
+    fn lowest_verified(&self) -> LowestBlock {
+        let Some(unwritten) = self.verified.last() else {
+            return self.oldest;
+        };
+        LowestBlock {
+            height: Height(unwritten.block.header.number),
+            parent_hash: unwritten.block.header.parent_hash,
+        }
     }
 
-    /// Verifies blocks that end right below those that are held or verified, in the order of their heights. They wait in memory
-    /// for [`Backfill::write`], so that the blocks of several sources share its syncs.
+    /// Verifies `blocks`, which are in ascending order and end directly below those that are held
+    /// or already verified. They stay in memory until [`Backfill::write`], so that blocks from
+    /// several sources share one sync to disk.
     ///
     /// # Errors
-    /// [`StorageError::Repair`] when one of them is not the block of this chain, or not proven; nothing is changed then.
+    /// [`StorageError::Repair`] if a block does not belong to this chain, or its proof is invalid.
+    /// Nothing is changed then.
     pub fn verify(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
         let inner = &self.chain.inner;
-        let own = |height: Height| Some(inner.raw_block(height).ok()??.proof);
-        let verify = || self.ancestry.verify(self.lowest(), blocks, &own);
-        let (mut verified, _) = at_low_priority(verify)??;
-        self.verified.append(&mut verified);
+        let local_proof = |height: Height| Some(inner.raw_block(height).ok()??.proof);
+        let lowest = self.lowest_verified();
+
+        let (mut verified_blocks, _) =
+            at_low_priority(|| self.ancestry.verify(lowest, blocks, &local_proof))??;
+        self.verified.append(&mut verified_blocks);
         Ok(())
     }
 
-    /// Adds the verified blocks to the chain. Returns `false` if there are none, or the oldest block is another one since
-    /// ([`Backfill::wanted`]).
+    /// Adds the verified blocks to the chain. Returns `false` if there are none, or if the chain's
+    /// oldest block has moved meanwhile (see [`Backfill::wanted`]).
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub fn write(&mut self) -> Result<bool, StorageError> {
-        let (lowest, mut blocks) = (self.lowest(), std::mem::take(&mut self.verified));
-        blocks.reverse();
-        let heights = (lowest.0, self.oldest.0);
-        let certificates = self.ancestry.certificates();
-        let is_added =
-            !blocks.is_empty() && add_older(&self.chain.inner, heights, &blocks, certificates)?;
-        if is_added {
-            self.oldest = lowest;
+        let new_oldest = self.lowest_verified();
+        let mut blocks = std::mem::take(&mut self.verified);
+        if blocks.is_empty() {
+            return Ok(false);
         }
-        Ok(is_added)
+        blocks.reverse();
+
+        let were_added = add_older_blocks(
+            &self.chain.inner,
+            self.oldest.height,
+            new_oldest.height,
+            &blocks,
+            self.ancestry.certificates(),
+        )?;
+        if were_added {
+            self.oldest = new_oldest;
+        }
+        Ok(were_added)
     }
 
-    /// Verifies blocks and adds them.
+    /// Verifies blocks and adds them to the chain.
     ///
     /// # Errors
     /// As [`Backfill::verify`] and [`Backfill::write`].
@@ -191,69 +245,93 @@ impl Backfill {
     }
 }
 
-/// Returns the hash of the block below one of this chain.
-fn parent_of(inner: &Inner, height: Height) -> Result<B256, StorageError> {
+/// Returns the parent hash of the chain's block at `height`.
+fn parent_hash_of(inner: &Inner, height: Height) -> Result<B256, StorageError> {
     let Some(raw) = inner.raw_block(height)? else {
-        return Ok(inner.genesis.hash); // the chain has no block yet
+        // The chain has no block above the genesis yet.
+        return Ok(inner.genesis.hash);
     };
+
     let refused = |why: RepairFault| StorageError::Repair { height, why };
     let header = read_header(&raw.block).map_err(|why| refused(why.into()))?;
     Ok(header.parent_hash)
 }
 
-/// Writes older blocks, from `oldest` to the one below `above`, to the log and to the indexes; durable, and visible, when
-/// this returns. Returns `false`, and does nothing, when `above` is not the oldest block any more.
-fn add_older(
+/// Writes `blocks`, which ascend from `new_oldest` to the parent of `expected_oldest`, to the log
+/// and the indexes. They are durable and visible when this returns.
+///
+/// Returns `false`, and does nothing, if the chain's oldest block is no longer `expected_oldest`.
+fn add_older_blocks(
     inner: &Inner,
-    (oldest, above): (Height, Height),
+    expected_oldest: Height,
+    new_oldest: Height,
     blocks: &[Verified],
     certificates: Certificates,
 ) -> Result<bool, StorageError> {
     inner.check()?;
-    let _oldest_moves = inner.oldest_moves.lock();
-    if inner.blocks.oldest() != above {
+    let _oldest_guard = inner.oldest_moves.lock();
+    if inner.blocks.oldest() != expected_oldest {
         return Ok(false);
     }
-    // The marks come first: after a crash, these records are taken in as this node's own.
-    let marks = inner.blocks.marks();
-    if certificates == Certificates::Sampled && blocks.iter().any(|one| one.bytes.is_some()) {
-        marks.note_unverified(above)?;
-    }
-    let without_receipts = blocks.iter().filter(|one| one.receipts.is_none());
-    let heights = without_receipts.map(|one| Height(one.block.header.number));
-    marks.note_without_receipts(&BlockRanges::from_iter(heights))?;
 
-    let mut index = Pending::default();
-    let has_addresses = inner.layers.store().has_addresses();
-    for one in blocks {
-        let (transactions, height) = (&one.block.transactions, one.block.header.number);
-        // A crash may have come between the entries and the note that the block is there.
-        let is_indexed =
-            inner.blocks.has(Height(height))? && inner.layers.block(&one.hash)? == Some(height);
-        if let Some(bytes) = &one.bytes {
-            let known = transactions.iter().filter(|_| one.has_senders);
+    // Mark unverified certificates and missing receipts before the blocks are logged. After a
+    // crash, backfill takes logged blocks as they are, and would not mark them.
+    let marks = inner.blocks.marks();
+    let logs_unverified_certificates = certificates == Certificates::Sampled
+        && blocks.iter().any(|verified| verified.bytes.is_some());
+    if logs_unverified_certificates {
+        marks.note_unverified(expected_oldest)?;
+    }
+    let heights_without_receipts = blocks
+        .iter()
+        .filter(|verified| verified.receipts.is_none())
+        .map(|verified| Height(verified.block.header.number));
+    marks.note_without_receipts(&BlockRanges::from_iter(heights_without_receipts))?;
+
+    let mut index_entries = Pending::default();
+    let has_address_index = inner.layers.store().has_addresses();
+    for verified in blocks {
+        let height = verified.block.header.number;
+        let transactions = &verified.block.transactions;
+
+        // An earlier backfill may have indexed the block, and crashed before it lowered the oldest
+        // block.
+        let is_indexed = inner.blocks.has(Height(height))?
+            && inner.layers.block(&verified.hash)? == Some(height);
+
+        if let Some(bytes) = &verified.bytes {
+            let senders: Vec<_> = if verified.has_senders {
+                transactions.iter().map(|tx| tx.sender()).collect()
+            } else {
+                Vec::new()
+            };
             inner.blocks.append(&NewBlock {
                 height: Height(height),
                 block: bytes,
-                proof: &one.proof,
-                receipts: one.receipts.as_deref(),
-                senders: &Vec::from_iter(known.map(|tx| tx.sender())),
+                proof: &verified.proof,
+                receipts: verified.receipts.as_deref(),
+                senders: &senders,
             })?;
         }
-        let logs = LogTerm::of_receipts(one.receipts.as_deref().unwrap_or_default());
+
+        let logs = LogTerm::of_receipts(verified.receipts.as_deref().unwrap_or_default());
         if !is_indexed {
-            index.index(one.hash, height, transactions, &logs);
-            if has_addresses {
-                index.index_addresses(height, transactions);
+            index_entries.index(verified.hash, height, transactions, &logs);
+            if has_address_index {
+                index_entries.index_addresses(height, transactions);
             }
         } else if !logs.is_empty() && marks.without_receipts().contains(Height(height)) {
+            // The block was indexed without its receipts, so the index lacks only its logs.
             inner.write_store(|store| store.add_logs(height, &logs))?;
         }
-        // A block that begins an epoch was there without receipts.
+
+        // The cache may still have the version without receipts that state sync has logged.
         inner.cache.lock().remove(height);
     }
+
+    // Lower the oldest block last, when both the blocks and their index entries are durable.
     inner.blocks.sync()?;
-    inner.write_store(|store| store.add_index(&index))?;
-    inner.blocks.set_oldest(oldest)?;
+    inner.write_store(|store| store.add_index(&index_entries))?;
+    inner.blocks.set_oldest(new_oldest)?;
     Ok(true)
 }

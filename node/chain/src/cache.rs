@@ -18,47 +18,57 @@ const RECEIPT_BYTES: usize = 200;
 const LOG_BYTES: usize = 160;
 /// Approximate memory of a block without its transactions.
 const BLOCK_BYTES: usize = 2 << 10;
-/// Partial reads of one block in a row after which it is cached. Together they cost about as much as decoding it.
+/// Number of consecutive partial reads of one block after which the block is cached. Together they
+/// cost about as much as decoding the whole block.
 pub(super) const HOT_READS: u32 = 16;
 
-/// Returns the approximate memory of a block.
-fn size_of(block: &StoredBlock) -> usize {
-    let txs: usize = block
+/// Returns the approximate memory of a decoded block.
+fn approximate_bytes(stored: &StoredBlock) -> usize {
+    let transaction_bytes: usize = stored
         .block
         .transactions
         .iter()
         .map(|tx| TX_BYTES + 2 * tx.raw().len())
         .sum();
-    let logs: usize = block
+    let log_bytes: usize = stored
         .receipts
         .iter()
         .flat_map(|receipt| &receipt.logs)
         .map(|log| LOG_BYTES + log.data.data.len())
         .sum();
-    let proof = block.proof.as_ref().map_or(0, BlockProof::size);
-    let failures = block.receipts.iter().flat_map(|receipt| &receipt.failure);
-    let failures: usize = failures.map(Failure::size).sum();
-    BLOCK_BYTES + proof + failures + txs + logs + block.receipts.len() * RECEIPT_BYTES
+    let failure_bytes: usize = stored
+        .receipts
+        .iter()
+        .flat_map(|receipt| &receipt.failure)
+        .map(Failure::size)
+        .sum();
+    let proof_bytes = stored.proof.as_ref().map_or(0, BlockProof::size);
+    let receipt_bytes = stored.receipts.len() * RECEIPT_BYTES;
+
+    BLOCK_BYTES + proof_bytes + failure_bytes + transaction_bytes + log_bytes + receipt_bytes
 }
 
 #[derive(Debug)]
-struct Entry {
+struct CachedBlock {
     block: Arc<StoredBlock>,
     size: usize,
+    /// Value of the cache's access counter when the block was last read or inserted.
     used: u64,
 }
 
-/// An LRU cache with a limit in bytes. The newest always stays, so that one large block is not
-/// decoded for each of its receipts.
+/// An LRU cache with a limit in bytes. The most recently used block stays even if it exceeds the
+/// limit, so that a large block is not decoded again for each of its receipts.
 #[derive(Debug)]
 pub(super) struct BlockCache {
     max_bytes: usize,
     bytes: usize,
+    /// Counts lookups and insertions, to order the blocks by their last use.
     clock: u64,
-    entries: HashMap<u64, Entry>,
+    entries: HashMap<u64, CachedBlock>,
+    /// The first height is the next to be evicted.
     order: BTreeMap<u64, u64>,
-    /// The height that was last read in part, and how often in a row.
-    streak: (u64, u32),
+    last_partially_read_height: u64,
+    consecutive_partial_reads: u32,
 }
 
 impl BlockCache {
@@ -69,51 +79,67 @@ impl BlockCache {
             clock: 0,
             entries: HashMap::new(),
             order: BTreeMap::new(),
-            streak: (0, 0),
+            last_partially_read_height: 0,
+            consecutive_partial_reads: 0,
         }
     }
 
+    /// Returns the block at a height, and marks it as the most recently used.
     pub(super) fn get(&mut self, height: u64) -> Option<Arc<StoredBlock>> {
         self.clock += 1;
-        let entry = self.entries.get_mut(&height)?;
-        self.order.remove(&entry.used);
-        entry.used = self.clock;
+        let cached = self.entries.get_mut(&height)?;
+        self.order.remove(&cached.used);
+        cached.used = self.clock;
         self.order.insert(self.clock, height);
-        Some(Arc::clone(&entry.block))
+        Some(Arc::clone(&cached.block))
     }
 
-    /// Counts a partial read of a block that is not cached. Returns whether to cache it: a client is going through it.
+    /// Counts a partial read of a block that is not cached. Returns whether to cache the block,
+    /// because a client appears to be reading all of it piece by piece.
     pub(super) fn note_partial_read(&mut self, height: u64) -> bool {
-        let (last, reads) = self.streak;
-        let reads = if last == height { reads + 1 } else { 1 };
-        self.streak = (height, reads % HOT_READS);
+        let reads = if self.last_partially_read_height == height {
+            self.consecutive_partial_reads + 1
+        } else {
+            1
+        };
+
+        self.last_partially_read_height = height;
+        self.consecutive_partial_reads = reads % HOT_READS;
         reads == HOT_READS
     }
 
+    /// Adds or replaces a block, and evicts the least recently used ones that no longer fit.
     pub(super) fn insert(&mut self, block: Arc<StoredBlock>) {
         let height = block.block.header.number;
         self.remove(height);
+
         self.clock += 1;
-        let size = size_of(&block);
-        let used = self.clock;
-        self.order.insert(used, height);
-        self.entries.insert(height, Entry { block, size, used });
-        self.bytes += size;
+        let size_bytes = approximate_bytes(&block);
+        let cached = CachedBlock {
+            block,
+            size: size_bytes,
+            used: self.clock,
+        };
+        self.order.insert(self.clock, height);
+        self.entries.insert(height, cached);
+        self.bytes += size_bytes;
+
         while self.bytes > self.max_bytes && self.entries.len() > 1 {
             match self.order.first_key_value() {
-                Some((_, oldest)) => self.remove(*oldest),
+                Some((_, least_recently_used)) => self.remove(*least_recently_used),
                 None => break,
             }
         }
     }
 
     pub(super) fn remove(&mut self, height: u64) {
-        if let Some(entry) = self.entries.remove(&height) {
-            self.order.remove(&entry.used);
-            self.bytes -= entry.size;
+        if let Some(cached) = self.entries.remove(&height) {
+            self.order.remove(&cached.used);
+            self.bytes -= cached.size;
         }
     }
 
+    /// Returns the number of cached blocks, and their size in bytes.
     pub(super) fn usage(&self) -> (usize, usize) {
         (self.entries.len(), self.bytes)
     }

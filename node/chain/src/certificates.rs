@@ -1,7 +1,8 @@
 //! Verifies the certificate of a backfilled block when it is used.
 //!
-//! Backfill proves blocks by [their hashes](crate::ancestry), and stores certificates whose signatures nobody has verified. An
-//! invalid one counts as damage, so that it is [repaired](crate::repair) from another source.
+//! Backfill proves blocks by [their hashes](crate::ancestry), and stores their certificates without
+//! verifying the signatures. An invalid certificate counts as damage, so that the block is
+//! [repaired](crate::repair) from another source.
 
 use axolotl_common::{BlockProof, ValidatorSet};
 use axolotl_ledger::read_header;
@@ -9,9 +10,10 @@ use axolotl_storage::block_log::RecordFault;
 
 use super::{Chain, StorageError, follow::begins_epoch};
 
-/// Verifies stored proofs. Neighbouring blocks share the lookup of their validators.
+/// Verifies the proofs that are stored with blocks.
 pub(super) struct ProofCheck<'a> {
     chain: &'a Chain,
+    /// The validators of the last verified certificate. The next one usually has the same.
     validators: Option<ValidatorSet>,
 }
 
@@ -23,30 +25,40 @@ impl<'a> ProofCheck<'a> {
         }
     }
 
-    /// Verifies the proof that is stored with an encoded block, unless that was done before it was stored.
+    /// Verifies the proof of an encoded block, unless it was verified before it was stored.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] when it is invalid, or the block that began its epoch is damaged.
+    /// [`StorageError::Damaged`] if the proof is invalid, or the block that began its epoch is
+    /// damaged.
     pub(super) fn check(&mut self, block: &[u8], proof: &BlockProof) -> Result<(), StorageError> {
-        let (chain, height) = (self.chain, proof.height());
+        let chain = self.chain;
+        let height = proof.height();
+
+        // Among the backfilled blocks, those that begin epochs have had their proofs verified.
         let is_unverified = height < chain.inner.blocks.marks().unverified_below()
             && !read_header(block).is_ok_and(|header| begins_epoch(&header, proof));
-        let Some(certificate) = proof.certificate().filter(|_| is_unverified) else {
+        if !is_unverified {
+            return Ok(());
+        }
+        let Some(certificate) = proof.certificate() else {
             return Ok(());
         };
-        // Backfill has checked that the certificate names the epoch of its height.
-        let known = self.validators.take();
-        let validators = match known.filter(|set| set.epoch() == certificate.epoch) {
-            Some(known) => known,
-            None => chain.epochs().validators_at(height)?,
+
+        // The certificate's own epoch may select the validators, because backfill has checked that
+        // it is the epoch of this height.
+        let validators = match self.validators.take() {
+            Some(previous) if previous.epoch() == certificate.epoch => previous,
+            _ => chain.epochs().validators_at(height)?,
         };
-        let verified = certificate.verify(&chain.spec().chain, self.validators.insert(validators));
-        chain
-            .inner
-            .note_damage(verified.map_err(|why| StorageError::Damaged {
+        let validators = self.validators.insert(validators);
+
+        let result = certificate
+            .verify(&chain.spec().chain, validators)
+            .map_err(|why| StorageError::Damaged {
                 height,
                 position: 0,
                 why: RecordFault::Certificate(why),
-            }))
+            });
+        chain.inner.note_damage(result)
     }
 }

@@ -1,4 +1,5 @@
-//! The handle of the chain: opening and closing, head and tip, executing and appending blocks, basic reads, and access to the parts.
+//! The handle of the chain: opening and closing, head and tip, executing and appending blocks,
+//! basic reads, and access to the parts.
 
 use std::{path::Path, sync::Arc};
 
@@ -21,27 +22,28 @@ use super::{
     StateUnavailable, StorageError, StorageOptions, StoredBlock, certificates::ProofCheck, open,
 };
 
-/// The chain. Clones are handles of the same one.
+/// A handle of the chain. All clones refer to the same chain.
 #[derive(Clone, Debug)]
 pub struct Chain {
     pub(super) inner: Arc<Inner>,
 }
 
 impl Chain {
-    /// Opens or creates the chain in a data directory, and executes the blocks after the last
-    /// checkpoint again.
+    /// Opens or creates the chain in a data directory, and replays the blocks above the last
+    /// checkpoint.
     ///
     /// # Errors
-    /// See [`StorageError`]. A damaged block is none: the head then stands before it.
+    /// See [`StorageError`]. A damaged block is not an error: the head then stays below that block.
     pub fn open(
         dir: &Path,
         spec: Arc<ChainSpec>,
         genesis: impl Into<GenesisState>,
         options: StorageOptions,
-        progress: &mut dyn FnMut(Replay),
+        on_progress: &mut dyn FnMut(Replay),
     ) -> Result<Self, StorageError> {
-        open::open(dir, spec, &genesis.into(), options, progress).map(|inner| Self {
-            inner: Arc::new(inner),
+        let shared = open::open(dir, spec, &genesis.into(), options, on_progress)?;
+        Ok(Self {
+            inner: Arc::new(shared),
         })
     }
 
@@ -60,7 +62,7 @@ impl Chain {
         self.inner.spec.origin()
     }
 
-    /// The last block that is durable and visible.
+    /// Returns the last block that is durable and visible.
     pub fn head(&self) -> Arc<Head> {
         Arc::clone(&self.inner.head.borrow())
     }
@@ -70,51 +72,58 @@ impl Chain {
         self.inner.head.subscribe()
     }
 
-    /// The last block that is applied, perhaps not durable yet.
+    /// Returns the last block that is applied. It may not be durable yet.
     pub fn tip(&self) -> Arc<Head> {
         self.inner.tip().head
     }
 
-    /// The validator sets of the epochs of this chain, the newest last: the one in force, and as many
-    /// before it as [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) allows.
+    /// Returns the validator sets of the latest epochs, at most
+    /// [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS). The last one is in force.
     pub fn sets(&self) -> Arc<ValidatorSets> {
         self.inner.tip().sets
     }
 
-    /// How high the block log or a checkpoint reached when the chain was opened. Above the head when a block
-    /// was damaged or lost: the node must not vote before its head is there again.
+    /// Returns how high the block log or a checkpoint reached when the chain was opened.
+    ///
+    /// This is above the head if a block was damaged or lost. The node must not vote until its head
+    /// is at this height again.
     pub fn logged_height(&self) -> Height {
-        let (logged, (epoch, reached)) = (self.inner.logged.0, self.inner.reached);
-        // A later epoch has passed that checkpoint, or has given it up.
-        if self.head().validators.epoch() > epoch {
-            logged
+        let logged_height = self.inner.logged_height_at_open;
+        let (discarded_epoch, discarded_height) = self.inner.reached;
+
+        // A checkpoint that was discarded in an earlier epoch no longer counts: the chain has
+        // either passed its height, or abandoned its blocks.
+        if self.head().validators.epoch() > discarded_epoch {
+            logged_height
         } else {
-            logged.max(reached)
+            logged_height.max(discarded_height)
         }
     }
 
-    /// Executes the blocks that the log holds above a repaired one. Returns whether the head has moved. Called on the thread that
-    /// appends, after [`Chain::publish`].
+    /// Replays the blocks that the log holds above a repaired one. Returns whether the head has
+    /// moved.
+    ///
+    /// Must be called on the thread that appends, after [`Chain::publish`].
     ///
     /// # Errors
-    /// Every error is final: the process must end.
+    /// Every error is fatal: the process must end.
     pub fn resume_replay(&self) -> Result<bool, StorageError> {
         self.inner.keep_failure(open::resume_replay(&self.inner))
     }
 
-    /// Returns whether the chain has no state yet, not even that of block 0. No block can be built or executed then, and none may
-    /// be voted on. [`StateSync::adopt`] ends that, or [`Chain::build_state`].
+    /// Returns whether the chain has no state yet, not even that of the genesis. No block can be
+    /// built, executed or voted on before [`StateSync::adopt`] or [`Chain::build_state`].
     pub fn lacks_state(&self) -> bool {
         self.inner.lacks_state()
     }
 
-    /// Builds the state from the accounts of the genesis and the blocks of the log, when no peer gives one. Does nothing if it
-    /// is there.
+    /// Builds the state from the genesis accounts and the blocks in the log, for a node that cannot
+    /// get it from a peer. Does nothing if the chain already has its state.
     ///
-    /// Called on the thread that appends.
+    /// Must be called on the thread that appends.
     ///
     /// # Errors
-    /// Every error is final: the process must end.
+    /// Every error is fatal: the process must end.
     pub fn build_state(&self, genesis: impl Into<GenesisState>) -> Result<(), StorageError> {
         self.inner.check()?;
         let result = open::build_state(&self.inner, &genesis.into());
@@ -146,7 +155,7 @@ impl Chain {
         })
     }
 
-    /// Executes a block on top of the tip and checks all that follows from it.
+    /// Executes a block on top of the tip, and verifies its header against the results.
     ///
     /// # Errors
     /// See [`execute_block`](axolotl_ledger::execute_block).
@@ -158,7 +167,7 @@ impl Chain {
         self.inner.on_tip(|_, _| self.inner.execute(block, limit))
     }
 
-    /// Executes the draft of a block on top of the tip, and fills in what follows from it.
+    /// Executes the draft of a block on top of the tip, and fills in the results.
     ///
     /// # Errors
     /// See [`complete_block`].
@@ -168,25 +177,25 @@ impl Chain {
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
         self.inner.on_tip(|tip, state| {
-            let (spec, cores) = (&self.inner.spec, self.inner.cores);
             complete_block(
-                spec,
+                &self.inner.spec,
                 &tip.header,
                 tip.hash,
                 state,
                 tip.governance(&self.inner.spec, &self.sets()),
                 draft,
                 limit,
-                cores,
+                self.inner.cores,
             )
         })
     }
 
-    /// Applies a block that was built or executed on the tip, and writes it to the block log. It is
-    /// neither durable nor visible before [`Chain::publish`].
+    /// Applies a block that was built or executed on the tip, and writes it to the block log. The
+    /// block is neither durable nor visible before [`Chain::publish`].
     ///
     /// # Errors
-    /// [`StorageError::NotOnTip`] changes nothing; [`StorageError::Fatal`] is final.
+    /// After [`StorageError::NotOnTip`] the chain is unchanged. After [`StorageError::Fatal`] the
+    /// process must end.
     pub fn append(
         &self,
         block: ExecutedBlock,
@@ -197,35 +206,36 @@ impl Chain {
         self.inner.keep_failure(result)
     }
 
-    /// Makes everything appended so far durable with one sync, then visible.
+    /// Makes all appended blocks durable with one disk sync, and then visible.
     ///
     /// # Errors
-    /// Every error is final: the process must end.
+    /// Every error is fatal: the process must end.
     pub fn publish(&self) -> Result<(), StorageError> {
         self.inner.check()?;
         let result = self.inner.publish();
         self.inner.keep_failure(result)
     }
 
-    /// Lowest height from which on this node holds every block.
+    /// Returns the lowest height from which this node holds every block.
     pub fn oldest_block(&self) -> Height {
         self.inner.blocks.oldest()
     }
 
-    /// Lowest height whose state can be read.
+    /// Returns the lowest height whose state can be read.
     pub fn oldest_state(&self) -> Height {
         Height(self.inner.layers.oldest())
     }
 
-    /// Height of the state that this node began with: above the origin after state sync or a restore.
+    /// Returns the height of the first state that this node had. It is above the genesis after
+    /// state sync or a restore.
     pub fn first_state(&self) -> Height {
         Height(self.inner.layers.base().first_state()).max(self.origin().height())
     }
 
-    /// A block at or below the head; `None` above it, and for a block that was dropped.
+    /// Returns the block at a height; `None` if it is above the head or was pruned.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] when its record is.
+    /// [`StorageError::Damaged`] if the block is damaged in the log.
     pub fn block(&self, height: Height) -> Result<Option<Arc<StoredBlock>>, StorageError> {
         if height == self.origin().height() {
             return Ok(Some(Arc::clone(&self.inner.genesis)));
@@ -236,16 +246,18 @@ impl Chain {
         if let Some(block) = self.inner.cache.lock().get(height.0) {
             return Ok(Some(block));
         }
-        let stored = self.inner.stored(height);
-        let Some(stored) = self.inner.note_damage(stored)? else {
+
+        let read_result = self.inner.stored(height);
+        let Some(block) = self.inner.note_damage(read_result)? else {
             return Ok(None);
         };
-        let block = Arc::new(stored);
+
+        let block = Arc::new(block);
         self.inner.cache.lock().insert(Arc::clone(&block));
         Ok(Some(block))
     }
 
-    /// Returns a block at or below the head if it is in memory, as the newest ones are.
+    /// Returns a block at or below the head if it is in the cache. Never reads the disk.
     pub fn cached_block(&self, height: Height) -> Option<Arc<StoredBlock>> {
         if height > self.head().height() {
             return None;
@@ -253,7 +265,7 @@ impl Chain {
         self.inner.cache.lock().get(height.0)
     }
 
-    /// Height of the block with this hash.
+    /// Returns the height of the block with this hash, if it is at or below the head.
     ///
     /// # Errors
     /// When the store fails.
@@ -265,15 +277,15 @@ impl Chain {
         Ok(height.filter(|height| *height <= self.head().height()))
     }
 
-    /// Returns the forks that the chain follows and activates, as seen from the block above the head.
+    /// Returns the active and the scheduled fork, as of the block above the head.
     ///
     /// # Errors
     /// When the store fails.
     pub fn forks(&self) -> Result<ForkSchedule, StateError> {
         let head = self.head();
-        let by_time = self.inner.spec.rules_at(head.header.timestamp).fork();
+        let genesis_fork = self.inner.spec.rules_at(head.header.timestamp).fork();
         let schedule = fork_schedule(&self.inner.state_at(head.header.number))?;
-        Ok(schedule.as_of(head.height().next(), by_time))
+        Ok(schedule.as_of(head.height().next(), genesis_fork))
     }
 
     /// Returns the parameters of the head and of the blocks above it.
@@ -284,22 +296,31 @@ impl Chain {
         self.params_at(&self.head())
     }
 
-    /// Returns whether the head has administrators whom no record may replace. A store that fails ends the process elsewhere.
+    /// Returns whether the chain at the head has administrators that no record may replace.
+    ///
+    /// If the state cannot be read, the administrators count as fixed. That error is not returned,
+    /// because a failed store ends the process elsewhere.
     pub fn has_fixed_administrators(&self) -> bool {
         let head = self.head();
-        self.params_above(&head).permissions
-            && !self
-                .state(head.height())
-                .is_ok_and(|state| administrators_are_replaceable(&*state).unwrap_or(false))
+        if !self.params_above(&head).permissions {
+            return false;
+        }
+
+        let are_replaceable = self
+            .state(head.height())
+            .is_ok_and(|state| administrators_are_replaceable(&*state).unwrap_or(false));
+        !are_replaceable
     }
 
-    /// Returns the parameters of the block above the head. Those of the genesis stand in while there is no state, and when
-    /// the store fails, which ends the process elsewhere.
+    /// Returns the parameters of the block above the head.
+    ///
+    /// Falls back to the genesis parameters while there is no state, and if the store fails, which
+    /// ends the process elsewhere.
     pub fn next_params(&self) -> ChainParams {
         self.params_above(&self.head())
     }
 
-    /// As [`Self::next_params`], for a head that the caller has read.
+    /// Does the same as [`Self::next_params`], for a head that the caller has already read.
     pub fn params_above(&self, head: &Head) -> ChainParams {
         match self.params_at(head) {
             Ok(schedule) => schedule.at(head.height().next()),
@@ -307,37 +328,46 @@ impl Chain {
         }
     }
 
+    /// Returns the parameter schedule in the state of `head`, from the cache if possible.
     fn params_at(&self, head: &Head) -> Result<ParamsSchedule, StateError> {
-        let inner = &self.inner;
+        let shared = &self.inner;
         if self.lacks_state() {
-            return Ok(inner.spec.genesis_params().into());
+            return Ok(shared.spec.genesis_params().into());
         }
-        let cached = *inner.params.lock();
-        if let Some((_, schedule)) = cached.filter(|(hash, _)| *hash == head.hash) {
+
+        let cached = *shared.params.lock();
+        if let Some((block_hash, schedule)) = cached
+            && block_hash == head.hash
+        {
             return Ok(schedule);
         }
-        let schedule = params_schedule(&inner.spec, &inner.state_at(head.header.number))?;
-        *inner.params.lock() = Some((head.hash, schedule));
+
+        let schedule = params_schedule(&shared.spec, &shared.state_at(head.header.number))?;
+        *shared.params.lock() = Some((head.hash, schedule));
         Ok(schedule)
     }
 
-    /// The state after a block, without its tries: see [`AccountProof`](crate::AccountProof). It can be read until the block is further below
-    /// the tip than the history reaches ([`StorageOptions::state_history`]).
+    /// Returns the state after a block, without its tries: for those, see
+    /// [`AccountProof`](crate::AccountProof). The state stays readable until the block falls out of
+    /// the [state history](StorageOptions::state_history).
     ///
     /// # Errors
-    /// When the block is above the head, or too old, or the chain has no state yet.
+    /// When the block is above the head or too old, or the chain has no state yet.
     pub fn state(&self, height: Height) -> Result<Arc<dyn FlatState>, StateUnavailable> {
         if self.lacks_state() {
             return Err(StateUnavailable::Missing);
         }
+
         let head = self.head().height();
         if height > head {
             return Err(StateUnavailable::Future { height, head });
         }
+
         let oldest = self.oldest_state();
         if height < oldest {
+            // Blame the late start only while nothing has been pruned. After that, the state would
+            // be gone even if this node had started earlier.
             let first = self.first_state();
-            // Once pruning has started, the state would be gone in any case.
             if oldest <= first {
                 return Err(StateUnavailable::NeverHeld { height, first });
             }
@@ -347,14 +377,15 @@ impl Chain {
                 head,
             });
         }
+
         Ok(Arc::new(self.inner.state_at(height.0)))
     }
 
-    /// Blocks from a height on as they lie in the log, with the records that took force between them,
-    /// for a peer that is behind: at most so many, and no more bytes, but one at least.
+    /// Returns encoded blocks from a height on, with the records that took effect between them, for
+    /// a peer that is behind. The first block is returned even if it exceeds `max_bytes`.
     ///
     /// # Errors
-    /// When the first is damaged or the log fails. A damaged block further on ends the answer.
+    /// When the first block is damaged or the log fails. A later damaged block only ends the list.
     pub fn raw_blocks(
         &self,
         from: Height,
@@ -362,20 +393,22 @@ impl Chain {
         max_bytes: usize,
     ) -> Result<Vec<RawBlock>, StorageError> {
         let mut blocks = self.unverified_blocks(from, max_count, max_bytes)?;
-        let mut proofs = ProofCheck::new(self);
-        let mut checked = blocks
-            .iter()
-            .map(|raw| proofs.check(&raw.block, &raw.proof))
-            .enumerate();
-        match checked.find_map(|(index, checked)| Some((index, checked.err()?))) {
-            Some((index, error)) if index == 0 || error.is_fatal() => return Err(error),
-            Some((index, _)) => blocks.truncate(index),
-            None => {}
+
+        let mut verifier = ProofCheck::new(self);
+        for (index, raw) in blocks.iter().enumerate() {
+            if let Err(error) = verifier.check(&raw.block, &raw.proof) {
+                if index == 0 || error.is_fatal() {
+                    return Err(error);
+                }
+                blocks.truncate(index);
+                break;
+            }
         }
         Ok(blocks)
     }
 
-    /// As [`Chain::raw_blocks`], for a peer that backfills: the certificates of backfilled blocks are not verified first.
+    /// Does the same as [`Chain::raw_blocks`], but without verifying the certificates of backfilled
+    /// blocks. It is for a peer that backfills, and so proves the blocks by their hashes.
     ///
     /// # Errors
     /// As [`Chain::raw_blocks`].
@@ -385,24 +418,30 @@ impl Chain {
         max_count: usize,
         max_bytes: usize,
     ) -> Result<Vec<RawBlock>, StorageError> {
-        // Blocks behind a damaged one are final too, and may be the last copies.
+        // If the replay stopped at a damaged block, the log holds blocks above the head. Serve
+        // those too: they are final, and may be the last copies.
         let head = self.head().height();
-        let last = head.max(self.inner.logged.0);
-        let (mut blocks, mut bytes): (Vec<RawBlock>, _) = (Vec::new(), 0);
+        let last_height = head.max(self.inner.logged_height_at_open);
+
+        let mut blocks: Vec<RawBlock> = Vec::new();
+        let mut total_bytes = 0;
         let mut height = from.max(self.origin().first_block());
-        while height <= last && blocks.len() < max_count {
-            let raw = self.inner.raw_block(height);
-            if height > head && raw.is_err() {
+        while height <= last_height && blocks.len() < max_count {
+            let read_result = self.inner.raw_block(height);
+
+            // Damage above the head is not noted for repair: catching up fetches those blocks.
+            if height > head && read_result.is_err() {
                 break;
             }
-            let raw = match self.inner.note_damage(raw) {
+            let raw = match self.inner.note_damage(read_result) {
                 Ok(Some(raw)) => raw,
                 Ok(None) => break,
                 Err(error) if blocks.is_empty() || error.is_fatal() => return Err(error),
                 Err(_) => break,
             };
-            bytes += raw.size();
-            if bytes > max_bytes && !blocks.is_empty() {
+
+            total_bytes += raw.size();
+            if total_bytes > max_bytes && !blocks.is_empty() {
                 break;
             }
             blocks.push(raw);
@@ -411,38 +450,47 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// The receipts of a durable block as they lie in the log, for a peer whose own are damaged; `None`
-    /// when this node has lost them, too.
+    /// Returns the encoded receipts of a durable block, for a peer whose copy is damaged; `None` if
+    /// this node lacks them too.
     ///
     /// # Errors
-    /// When the record is damaged or the log fails.
+    /// When the block is damaged or the log fails.
     pub fn raw_receipts(&self, height: Height) -> Result<Option<Bytes>, StorageError> {
-        let read = || self.inner.blocks.read(height).map_err(Into::into);
-        let record = match height {
-            _ if height <= self.head().height() => self.inner.note_damage(read())?,
-            _ if height <= self.inner.logged.0 => read().ok().flatten(),
-            _ => None,
+        let read_record = || self.inner.blocks.read(height).map_err(StorageError::from);
+        let record = if height <= self.head().height() {
+            self.inner.note_damage(read_record())?
+        } else if height <= self.inner.logged_height_at_open {
+            // The block is final but not replayed yet. Damage above the head is not noted.
+            read_record().ok().flatten()
+        } else {
+            None
         };
+
         let receipts = record.as_ref().and_then(BlockRecord::encoded_receipts);
         Ok(receipts.map(Bytes::copy_from_slice))
     }
 
-    /// Returns the verified certificate of a block; `None` if the block is not here, or a record adopted it.
+    /// Returns the verified certificate of a block; `None` if this node lacks the block, or if a
+    /// recovery record made the block final.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] when the stored one is invalid or unreadable.
+    /// [`StorageError::Damaged`] if the stored certificate is invalid or unreadable.
     pub fn certificate(&self, height: Height) -> Result<Option<CommitCertificate>, StorageError> {
-        let raw = self.raw_blocks(height, 1, 1)?.pop();
-        let proof = raw
-            .map(|raw| raw.proof)
-            .filter(|proof| proof.height() == height);
-        Ok(proof.and_then(|proof| proof.certificate().cloned()))
+        let Some(raw) = self.raw_blocks(height, 1, 1)?.pop() else {
+            return Ok(None);
+        };
+
+        // A request for the genesis block or below is answered with the first block above it.
+        if raw.proof.height() != height {
+            return Ok(None);
+        }
+        Ok(raw.proof.certificate().cloned())
     }
 
-    /// Writes a checkpoint of everything published, so that the next start replays nothing.
+    /// Publishes the tip and writes a checkpoint of it, so that the next start replays nothing.
     ///
     /// # Errors
-    /// When it cannot be written; nothing is lost then but time at the next start.
+    /// When the checkpoint cannot be written. That loses no data, and only slows the next start.
     pub fn close(&self) -> Result<(), StorageError> {
         self.inner.check()?;
         let result = self.inner.close();
@@ -451,13 +499,13 @@ impl Chain {
 
     /// Returns the sizes of the chain's parts.
     pub fn stats(&self) -> ChainStats {
-        let size = self.inner.layers.size();
+        let overlay = self.inner.layers.size();
         let (cached_blocks, cached_bytes) = self.inner.cache.lock().usage();
         ChainStats {
             head: self.head().header.number,
             checkpoint: self.inner.checkpointer.lock().height(),
-            overlay_blocks: size.blocks,
-            overlay_bytes: size.bytes,
+            overlay_blocks: overlay.blocks,
+            overlay_bytes: overlay.bytes,
             oldest_state: self.oldest_state().0,
             cached_blocks,
             cached_bytes,

@@ -1,16 +1,20 @@
-//! Takes over the state of other nodes instead of executing every block since the genesis.
+//! State sync: downloads a peer's state instead of executing every block since the genesis.
 //!
-//! [`EpochWalk`] follows the epochs up to a block whose state a peer serves, and verifies that block. [`StateCopy`] then
-//! takes the parts of its state, each verified against the state root, and writes them to a store of its own beside the
-//! chain's. [`StateSync::adopt`] replaces the chain's store by it. Nothing else changes: what this node voted, sealed, promised and
-//! staged stays, and consensus begins above the block.
+//! The *target block* is the block whose state the peer serves. State sync has three stages:
 //!
-//! | step | what a crash after it leaves |
+//! 1. [`EpochWalk`] follows the epochs from the genesis up to the target block, and verifies it.
+//! 2. [`StateCopy`] verifies each part of the state against the target block's state root, and
+//!    writes it to the *download store*, a separate file beside the chain's state store.
+//! 3. [`StateSync::adopt`] replaces the chain's state store with the download store.
+//!
+//! The node keeps its votes, seals and promises, and consensus resumes above the target block.
+//!
+//! | last step before a crash | what the next start finds |
 //! |---|---|
-//! | parts are written, with the progress | the next process continues, if the state is still served |
-//! | the block is in the block log, which begins there | a chain that fetches what it lacks, and does not vote before it is there |
-//! | the copied store has a checkpoint | the adopted state: the next start lets it take the place of the chain's |
-//! | it has taken that place | the adopted state |
+//! | parts are written, with the progress | a download that resumes, if the peer still serves that state |
+//! | the target block is logged, as the oldest block | a chain that fetches what it lacks, and does not vote until it has reached that block |
+//! | the download store has a checkpoint | the adopted state, which startup moves over the chain's store |
+//! | the download store has replaced the chain's | the adopted state |
 
 mod writer;
 
@@ -42,22 +46,22 @@ use super::{
     open::{STATE_FILE, drop_staged, open_store},
 };
 
-/// The store of an unfinished copy in the data directory.
-const COPY_FILE: &str = "copy.redb";
+/// Name of the download store in the data directory.
+const DOWNLOAD_FILE: &str = "copy.redb";
 
-/// Why the answer of a peer is not used, or the copy cannot go on.
+/// Why a peer's answer is refused, or state sync cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyFault {
-    /// A block does not follow: the fault of the peer.
+    /// A block does not follow from the blocks before it. The peer is at fault.
     #[error(transparent)]
     Follow(#[from] FollowFault),
-    /// The receipts are not those of the block: the fault of the peer.
+    /// The receipts do not match the target block. The peer is at fault.
     #[error(transparent)]
     Receipts(#[from] RepairFault),
     /// This node holds another final block at this height: one of the two chains is a fork.
     #[error("block {0} differs from this node's block: one of the two chains is a fork")]
     OtherChain(Height),
-    /// The state is of an epoch whose keys may be anywhere by now.
+    /// The target block is proven only by an epoch that has ended, whose keys may have leaked.
     #[error("block {height} is from epoch {found}, but epoch {trusted} is in force")]
     OldEpoch {
         /// Height of the block.
@@ -67,10 +71,10 @@ pub enum CopyFault {
         /// The newest epoch that this node knows of.
         trusted: Epoch,
     },
-    /// A part of the state is wrong: the fault of the peer.
+    /// A part of the state is invalid. The peer is at fault.
     #[error("invalid state chunk: {0}")]
     Part(#[from] PartError),
-    /// The store of this node failed.
+    /// This node's storage failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -78,47 +82,49 @@ pub enum CopyFault {
 impl CopyFault {
     /// Returns whether the peer that gave the answer is at fault.
     pub fn is_peer_fault(&self) -> bool {
-        // An honest peer may have an old checkpoint, too.
+        // An old epoch is no fault, because an honest peer's last checkpoint may be that old.
         !matches!(self, Self::Storage(_) | Self::OldEpoch { .. })
     }
 }
 
-/// How far a copy has come, as the store keeps it.
+/// The progress of a download, which is saved in the download store so that it can be resumed.
 #[derive(BorshSerialize, BorshDeserialize)]
-struct Saved {
+struct SavedDownload {
+    /// Height of the target block.
     height: u64,
+    /// Hash of the target block.
     block: [u8; 32],
     /// The peer that serves the state.
     peer: Option<PublicKey>,
     download: Download,
 }
 
-/// A copy that the last process began.
+/// A state sync that an earlier process started and did not finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnfinishedCopy {
-    /// Height of the block whose state it is.
+    /// Height of the target block.
     pub height: Height,
-    /// The peer that served it: no other one has the state of the same block, as a rule.
+    /// The peer that served the state. Other peers rarely have a checkpoint at the same block.
     pub peer: Option<PublicKey>,
 }
 
-/// Follows the epochs up to a block whose state is to be copied.
+/// Follows the epochs up to the target block of a state sync, and logs the blocks that begin them.
 #[derive(Debug)]
 pub struct EpochWalk {
     chain: Chain,
     follower: Follower,
-    /// Heights of the blocks that begin epochs.
+    /// Heights of the verified blocks that begin epochs.
     epochs: Vec<u64>,
-    /// Hashes of the blocks that begin epochs, where they are known.
+    /// The hashes that the blocks which begin epochs must have, if they are known in advance.
     expected: Option<Vec<B256>>,
     /// The peer that serves the state.
     peer: Option<PublicKey>,
-    /// No state of an older epoch is taken.
+    /// The oldest epoch that may prove the target block.
     trusted: Epoch,
 }
 
 impl EpochWalk {
-    /// Begins at the genesis.
+    /// Starts a walk at the genesis.
     pub fn new(chain: Chain) -> Self {
         Self {
             follower: Follower::new(chain.spec().clone()),
@@ -130,79 +136,87 @@ impl EpochWalk {
         }
     }
 
-    /// Notes which peer serves the state, and the newest epoch that this node knows of from a side that it trusts: who has
-    /// the keys of an older one can sign another future of it.
-    pub fn of_peer(self, peer: PublicKey, trusted: Epoch) -> Self {
+    /// Sets the peer that serves the state, and the newest epoch that this node knows from a
+    /// trusted source. A state from an older epoch is refused, because anyone who has obtained that
+    /// epoch's keys can sign another continuation of the chain.
+    pub fn of_peer(self, peer: PublicKey, newest_known_epoch: Epoch) -> Self {
         Self {
             peer: Some(peer),
-            trusted,
+            trusted: newest_known_epoch,
             ..self
         }
     }
 
-    /// Takes those blocks only that an [`EpochSurvey`](super::EpochSurvey) has found.
-    pub fn through(self, blocks: Vec<B256>) -> Self {
+    /// Restricts the walk to the blocks that an [`EpochSurvey`](super::EpochSurvey) has verified.
+    pub fn through(self, block_hashes: Vec<B256>) -> Self {
         Self {
-            expected: Some(blocks),
+            expected: Some(block_hashes),
             ..self
         }
     }
 
-    /// Height of the last block that was followed.
+    /// Returns the height of the last block that was followed.
     pub fn height(&self) -> Height {
         self.follower.tip().head.height()
     }
 
-    /// Takes the next block that begins an epoch, and keeps it: other nodes will ask for it.
+    /// Verifies the next block that begins an epoch, and logs it: nodes that later sync from this
+    /// one will ask for it.
     ///
     /// # Errors
-    /// When the block does not follow, this node holds another one at its height, or the disk fails.
+    /// If the block does not follow, conflicts with one of this node's blocks, or the disk fails.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), CopyFault> {
         let block = self.follower.follow(raw)?;
-        let next = self.epochs.len();
-        let expected = self.expected.as_ref();
-        if expected.is_some_and(|expected| expected.get(next) != Some(&block.hash())) {
+        if let Some(expected_hashes) = &self.expected
+            && expected_hashes.get(self.epochs.len()) != Some(&block.hash())
+        {
             return Err(FollowFault::OutOfOrder(Height(block.header.number)).into());
         }
-        self.chain.state_sync().keep_epoch_block(raw, &block)?;
+
+        self.chain.state_sync().log_epoch_block(raw, &block)?;
         self.epochs.push(block.header.number);
         Ok(())
     }
 
-    /// Takes the block whose state is served, with its receipts, and begins to copy that state, or continues an
-    /// interrupted copy.
+    /// Verifies the target block and its receipts, and starts to download its state. Resumes an
+    /// interrupted download of the same state.
     ///
     /// # Errors
-    /// When the block does not follow, is of too old an epoch, or the disk fails.
+    /// If the block does not follow, its epoch is too old, or the disk fails.
     pub fn copy(
         mut self,
-        raw: &RawBlock,
-        receipts: Option<&Bytes>,
+        target: &RawBlock,
+        encoded_receipts: Option<&Bytes>,
     ) -> Result<StateCopy, CopyFault> {
-        let (block, raw) = self.follower.end_at(raw)?;
+        let (block, raw) = self.follower.end_at(target)?;
         let height = block.header.number;
-        let (epoch, trusted) = (
-            raw.epoch_under(&self.follower.tip().head.validators),
-            self.trusted,
-        );
-        if epoch < trusted {
+
+        let epoch = raw.epoch_under(&self.follower.tip().head.validators);
+        if epoch < self.trusted {
             return Err(CopyFault::OldEpoch {
                 height: Height(height),
                 found: epoch,
-                trusted,
+                trusted: self.trusted,
             });
         }
-        let begins_epoch = begins_epoch(&block.header, &raw.proof);
-        if begins_epoch && self.epochs.last() != Some(&height) {
+
+        // If the target block begins an epoch, the walk may already have passed it.
+        if begins_epoch(&block.header, &raw.proof) && self.epochs.last() != Some(&height) {
             self.epochs.push(height);
         }
-        let receipts = receipts_of(&block, receipts)?;
-        let path = self.chain.inner.dir.join(COPY_FILE);
-        let (store, download) = self.chain.state_sync().open_copy(&path, &block)?;
+
+        // A block without transactions has no receipts that the peer could have lost.
+        let mut receipts = receipts_of(&block, encoded_receipts)?;
+        if receipts.is_none() && block.transactions.is_empty() {
+            receipts = Some(Vec::new());
+        }
+
+        let path = self.chain.inner.dir.join(DOWNLOAD_FILE);
+        let (store, download) = self.chain.state_sync().open_download(&path, &block)?;
         let batch_bytes = self.chain.inner.options.copy_batch_bytes;
         Ok(StateCopy {
             walk: self,
-            receipts: receipts.or_else(|| block.transactions.is_empty().then(Vec::new)),
+            receipts,
             block,
             raw,
             epoch,
@@ -213,74 +227,80 @@ impl EpochWalk {
     }
 }
 
-/// A copy of the state at one block.
+/// The download of the state at a verified target block.
 #[derive(Debug)]
 pub struct StateCopy {
+    /// The finished walk, whose tip is the target block.
     walk: EpochWalk,
+    /// The target block.
     block: Block,
+    /// The encoded target block, with its verified proof and records.
     raw: RawBlock,
-    /// The newest epoch that proves the block.
+    /// The newest epoch that proves the target block.
     epoch: Epoch,
-    /// `None` when the source has lost them.
+    /// The target block's receipts; `None` if the source has lost them.
     receipts: Option<Vec<Receipt>>,
+    /// Path of the download store.
     path: PathBuf,
     writer: CopyWriter,
     download: Download,
 }
 
 impl StateCopy {
-    /// The chain that will adopt the state.
+    /// Returns the chain that will adopt the state.
     pub(super) fn chain(&self) -> &Chain {
         &self.walk.chain
     }
 
-    /// Height of the block.
+    /// Returns the height of the target block.
     pub fn height(&self) -> Height {
         Height(self.block.header.number)
     }
 
-    /// Adds the encoded failures of the block to its receipts, if they fit.
+    /// Attaches the target block's encoded [`failures`] to its receipts, if they match them.
     pub fn add_failures(&mut self, encoded: &[u8]) {
         if let Some(receipts) = &mut self.receipts {
             failures::attach(receipts, encoded);
         }
     }
 
-    /// The newest epoch that proves the block.
+    /// Returns the newest epoch that proves the target block.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Returns the progress of the copy.
+    /// Returns how much of the state has arrived.
     pub fn progress(&self) -> Progress {
         self.download.progress()
     }
 
-    /// Returns whether the whole state is there.
+    /// Returns whether the whole state has arrived.
     pub fn is_complete(&self) -> bool {
         self.download.is_complete()
     }
 
-    /// Returns the next part to ask for; [`StateCopy::take`] or [`StateCopy::give_back`] ends the request.
+    /// Returns the next part to request. The request stays open until it is passed to
+    /// [`StateCopy::take`] or [`StateCopy::give_back`].
     pub fn next_request(&mut self) -> Option<PartRequest> {
         self.download.next_request()
     }
 
-    /// As [`StateCopy::next_request`], for a caller that verifies the answer on another thread, and then [accepts](Self::accept) it.
+    /// Returns the next request together with the check of its answer, so that the caller can
+    /// verify the answer on another thread before it [accepts](Self::accept) it.
     pub fn next_check(&mut self) -> Option<PartCheck> {
         let request = self.download.next_request()?;
         self.download.check(&request)
     }
 
-    /// Queues a request again that got no valid answer.
+    /// Returns a request to the queue, because it got no valid answer.
     pub fn give_back(&mut self, request: PartRequest) {
         self.download.give_back(request);
     }
 
-    /// Verifies an answer and accepts it.
+    /// Verifies an answer and accepts it. Ignores an answer to a request that is not open.
     ///
     /// # Errors
-    /// When the answer is wrong, after which the request is still open, and as [`StateCopy::accept`].
+    /// If the answer is invalid, which leaves the request open; and as [`StateCopy::accept`].
     pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
         if let Some(check) = self.download.check(request) {
             self.accept(check.verify(part)?)?;
@@ -288,33 +308,40 @@ impl StateCopy {
         Ok(())
     }
 
-    /// Takes a verified answer. Waits for the disk only when a batch is full before the last one is written.
+    /// Adds a verified part to the next batch for the store. Waits for the disk only if that batch
+    /// fills up before the previous one is written.
     ///
     /// # Errors
-    /// When the disk fails. The copy is of no use then.
+    /// If the disk fails. The download cannot continue then.
     pub fn accept(&mut self, part: VerifiedPart) -> Result<(), StorageError> {
-        let (_, stored) = self.writer.store().base()?;
-        let failed = std::cell::Cell::new(None);
+        let (_, store_view) = self.writer.store().base()?;
+
+        // The callback cannot return an error, so a failed read is saved and returned below.
+        let read_error = std::cell::Cell::new(None);
         let has_code = |hash: &B256| {
-            self.writer.has_code(&stored, hash).unwrap_or_else(|error| {
-                failed.set(Some(error));
-                false
-            })
+            self.writer
+                .has_code(&store_view, hash)
+                .unwrap_or_else(|error| {
+                    read_error.set(Some(error));
+                    false
+                })
         };
         let diff = self.download.accept(part, &has_code);
-        // While a view is held, the file cannot reuse the pages that it shows.
-        drop(stored);
+
+        // Release the view before writing: the store cannot reuse pages that a view refers to.
+        drop(store_view);
         self.writer.add(diff);
-        if let Some(error) = failed.take() {
+        if let Some(error) = read_error.take() {
             return Err(error.into());
         }
+
         if self.writer.is_full() {
             self.start_write()?;
         }
         Ok(())
     }
 
-    /// Writes what has arrived, with the progress; durable when this returns.
+    /// Writes the parts that have arrived, and the progress. Both are durable when this returns.
     ///
     /// # Errors
     /// As [`StateCopy::accept`].
@@ -323,8 +350,9 @@ impl StateCopy {
         self.writer.wait()
     }
 
+    /// Starts to write the next batch of parts, together with the current progress.
     fn start_write(&mut self) -> Result<(), StorageError> {
-        let saved = Saved {
+        let saved = SavedDownload {
             height: self.block.header.number,
             block: self.block.hash().0,
             peer: self.walk.peer,
@@ -335,93 +363,109 @@ impl StateCopy {
     }
 }
 
-/// Stores the state that is copied from a peer, and adopts it. Returned by [`Chain::state_sync`].
+/// Stores the state that is downloaded from a peer, and adopts it. Returned by
+/// [`Chain::state_sync`].
 #[derive(Clone, Copy, Debug)]
 pub struct StateSync<'a> {
     pub(super) inner: &'a Inner,
 }
 
 impl StateSync<'_> {
-    /// Returns which state was being copied when the last process ended.
+    /// Returns the state sync that was in progress when the previous process ended, if any.
     pub fn unfinished_copy(&self) -> Option<UnfinishedCopy> {
-        let path = self.inner.dir.join(COPY_FILE);
-        let saved = path.exists().then(|| self.read_copy(&path)).flatten();
-        saved.map(|(_, saved)| UnfinishedCopy {
+        let path = self.inner.dir.join(DOWNLOAD_FILE);
+        if !path.exists() {
+            return None;
+        }
+
+        let (_, saved) = self.open_saved_download(&path)?;
+        Some(UnfinishedCopy {
             height: Height(saved.height),
             peer: saved.peer,
         })
     }
 
-    /// Replaces the state by a complete copy of a later block, which becomes the head. Returns `false`, and changes nothing,
-    /// when the head is as high already, or stands in an epoch that the copied chain does not know: a forced record ended
-    /// that chain below. The blocks between are missing afterwards; [`Backfill`](super::Backfill) adds them.
+    /// Replaces the chain's state with a completely downloaded one, whose target block becomes the
+    /// head. The skipped blocks are missing until [`Backfill`](super::Backfill) adds them.
     ///
-    /// Called on the thread that appends.
+    /// Returns `false`, and discards the download, if the head has already reached the target
+    /// block. Likewise if the head is in an epoch that the downloaded chain did not pass through,
+    /// which means that a forced record has ended that chain at a lower block.
+    ///
+    /// Must be called on the thread that appends blocks.
     ///
     /// # Errors
-    /// Every error is final: the process must end.
-    pub fn adopt(&self, copy: StateCopy) -> Result<bool, StorageError> {
+    /// Every error is fatal: the process must exit.
+    pub fn adopt(&self, downloaded: StateCopy) -> Result<bool, StorageError> {
         self.inner.check()?;
-        let result = self.try_adopt(copy);
+        let result = self.try_adopt(downloaded);
         self.inner.keep_failure(result)
     }
 
-    /// Opens the store of a copy; `None` when it holds none, or is damaged.
-    fn read_copy(&self, path: &Path) -> Option<(StateStore, Saved)> {
-        let store = open_store(path, &self.inner.options).ok()?;
-        let store = store
-            .with_addresses(Some(self.inner.layers.store().has_addresses()))
-            .ok()?;
+    /// Opens an existing download store. Returns `None` if it is damaged or has no saved progress.
+    fn open_saved_download(&self, path: &Path) -> Option<(StateStore, SavedDownload)> {
+        let store = self.open_download_store(path).ok()?;
         let progress = store.copy_progress().ok().flatten()?;
-        let saved = Saved::try_from_slice(&progress).ok()?;
+        let saved = SavedDownload::try_from_slice(&progress).ok()?;
         Some((store, saved))
     }
 
-    /// Opens the store for the copy of the state at a block, and continues where an earlier process ended.
-    fn open_copy(
+    /// Opens or creates a download store, with an address index if the chain's store has one.
+    fn open_download_store(&self, path: &Path) -> Result<StateStore, StorageError> {
+        let store = open_store(path, &self.inner.options)?;
+        let has_address_index = self.inner.layers.store().has_addresses();
+        Ok(store.with_addresses(Some(has_address_index))?)
+    }
+
+    /// Resumes the saved download if it has the same target block, and otherwise starts a new one.
+    fn open_download(
         &self,
         path: &Path,
-        block: &Block,
+        target: &Block,
     ) -> Result<(StateStore, Download), StorageError> {
         if path.exists() {
-            if let Some((store, mut saved)) = self.read_copy(path)
-                && saved.block == block.hash().0
+            if let Some((store, mut saved)) = self.open_saved_download(path)
+                && saved.block == target.hash().0
             {
                 saved.download.restart();
                 return Ok((store, saved.download));
             }
             remove_if_there(path)?;
         }
-        let store = open_store(path, &self.inner.options)?;
-        let store = store.with_addresses(Some(self.inner.layers.store().has_addresses()))?;
-        Ok((store, Download::new(block.header.state_root)))
+
+        let store = self.open_download_store(path)?;
+        Ok((store, Download::new(target.header.state_root)))
     }
 
-    /// Writes a block that begins an epoch to the log, unless this node has it: then with its receipts, which are missing
-    /// here.
-    fn keep_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), CopyFault> {
+    /// Logs a block that begins an epoch, without receipts. If the log already has the block, that
+    /// record is left alone, because it may have the receipts.
+    fn log_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), CopyFault> {
         let height = Height(block.header.number);
-        // Nor is it added with the older blocks meanwhile: without receipts it would take the place of that one.
-        let _oldest_stays = self.inner.oldest_moves.lock();
-        // The tip stays where it is, so that consensus does not append the same block meanwhile.
-        let _tip_stays = self.inner.tip_lock.read();
-        let is_ours = height <= self.inner.tip().head.height();
-        let own = match self.inner.blocks.read(height) {
-            Ok(own) => own,
-            // Below the tip it is replaced with its receipts, by what looks for damage; above it was never written.
-            Err(BlockLogError::Damaged { .. }) if is_ours => return Ok(()),
+
+        // Keep backfill and consensus from logging the same block between the read and the write
+        // below. The write would replace their record, which has receipts, with one that has none.
+        let _oldest_guard = self.inner.oldest_moves.lock();
+        let _tip_guard = self.inner.tip_lock.read();
+
+        let is_on_local_chain = height <= self.inner.tip().head.height();
+        let logged = match self.inner.blocks.read(height) {
+            Ok(logged) => logged,
+            // Leave a damaged block of the local chain to repair, which restores its receipts too.
+            Err(BlockLogError::Damaged { .. }) if is_on_local_chain => return Ok(()),
+            // Above the tip, a damaged record counts as never written.
             Err(BlockLogError::Damaged { .. }) => None,
             Err(error) => return Err(StorageError::from(error).into()),
         };
-        match own {
-            Some(own) if own.block() == &raw.block[..] => Ok(()),
-            Some(_) if is_ours => Err(CopyFault::OtherChain(height)),
-            _ => Ok(self.keep_block(raw, block, None)?),
+
+        match logged {
+            Some(record) if record.block() == &raw.block[..] => Ok(()),
+            Some(_) if is_on_local_chain => Err(CopyFault::OtherChain(height)),
+            _ => Ok(self.log_unexecuted_block(raw, block, None)?),
         }
     }
 
-    /// Writes a block to the log that this node did not execute.
-    fn keep_block(
+    /// Logs a block that this node did not execute, and stores the epoch records that came with it.
+    fn log_unexecuted_block(
         &self,
         raw: &RawBlock,
         block: &Block,
@@ -433,59 +477,74 @@ impl StateSync<'_> {
         if let Some(signed) = raw.proof.record() {
             self.inner.records.lock().put_if_absent(signed)?;
         }
+
         self.inner
             .log_block(block, &raw.block, &raw.proof, receipts)
     }
 
-    fn try_adopt(&self, mut copy: StateCopy) -> Result<bool, StorageError> {
+    /// Performs [`Self::adopt`]. The module's page lists what a crash after each step leaves.
+    fn try_adopt(&self, mut downloaded: StateCopy) -> Result<bool, StorageError> {
         self.inner.publish()?;
-        let oldest_moves = self.inner.oldest_moves.lock();
-        // Before the lock of the tip, as everywhere.
+
+        // Stop all other writers. To avoid a deadlock, the checkpointer is always locked before the
+        // tip.
+        let oldest_guard = self.inner.oldest_moves.lock();
         let mut checkpointer = self.inner.checkpointer.lock();
         checkpointer.join()?;
-        let tip_moves = self.inner.tip_lock.write();
-        let (height, own, tip) = (
-            copy.height(),
-            self.inner.tip(),
-            copy.walk.follower.tip().clone(),
-        );
-        if height <= own.head.height() || !tip.has_passed(&own) {
-            drop(copy.writer);
-            remove_if_there(&copy.path)?;
+        let tip_guard = self.inner.tip_lock.write();
+
+        // During the download, the local chain may have reached the target block, or entered an
+        // epoch that the downloaded chain did not pass through.
+        let height = downloaded.height();
+        let local_tip = self.inner.tip();
+        let target_tip = downloaded.walk.follower.tip().clone();
+        if height <= local_tip.head.height() || !target_tip.has_passed(&local_tip) {
+            drop(downloaded.writer);
+            remove_if_there(&downloaded.path)?;
             return Ok(false);
         }
-        copy.save()?;
-        let store = copy.writer.store();
-        // A record that both chains hold may be signed by a later authority here than there.
-        let tip = tip.knowing(own.head.generation);
-        self.keep_block(&copy.raw, &copy.block, copy.receipts.as_deref())?;
+
+        downloaded.save()?;
+        let store = downloaded.writer.store();
+
+        // Keep the newest authority generation that either chain knows. This node's version of a
+        // record may be signed by a later authority than the peer's version.
+        let new_tip = target_tip.knowing(local_tip.head.generation);
+
+        // Make the target block durable before the checkpoint that refers to it.
+        let receipts = downloaded.receipts.as_deref();
+        self.log_unexecuted_block(&downloaded.raw, &downloaded.block, receipts)?;
         self.inner.blocks.sync()?;
         self.inner.blocks.sync_index()?;
         self.inner.blocks.set_oldest(height)?;
 
-        let mut last = Pending::default();
-        last.add(copy.download.finish());
-        last.epochs = copy.walk.epochs;
-        let logs = LogTerm::of_receipts(copy.receipts.as_deref().unwrap_or_default());
-        last.index(tip.head.hash, height.0, &copy.block.transactions, &logs);
+        // Complete the download store with the upper trie nodes and the index entries.
+        let mut final_batch = Pending::default();
+        final_batch.add(downloaded.download.finish());
+        final_batch.epochs = downloaded.walk.epochs;
+        let transactions = &downloaded.block.transactions;
+        let logs = LogTerm::of_receipts(receipts.unwrap_or_default());
+        final_batch.index(new_tip.head.hash, height.0, transactions, &logs);
         if store.has_addresses() {
-            last.index_addresses(height.0, &copy.block.transactions);
+            final_batch.index_addresses(height.0, transactions);
         }
-        let checkpoint = tip.checkpoint(
-            &self.inner.spec,
-            self.inner.checkpoints().log_position(height),
-        );
-        store.commit(&last, &checkpoint)?;
-        replace_state(&self.inner.dir)?;
 
+        // Once this checkpoint is committed, the state counts as adopted even after a crash.
+        let log_position = self.inner.checkpoints().log_position(height);
+        let checkpoint = new_tip.checkpoint(&self.inner.spec, log_position);
+        store.commit(&final_batch, &checkpoint)?;
+        replace_state_file(&self.inner.dir)?;
+
+        // Switch the chain in memory to the new store.
         let (_, base) = store.base()?;
         self.inner.layers.replace(store, base);
         self.inner.has_state();
         checkpointer.restart(height.0);
-        self.inner.set_tip(tip);
-        drop(tip_moves);
+        self.inner.set_tip(new_tip);
+        drop(tip_guard);
         drop(checkpointer);
-        drop(oldest_moves);
+        drop(oldest_guard);
+
         drop_staged(self.inner)?;
         tracing::info!(%height, "state sync complete; backfilling older blocks in the background");
         self.inner.publish()?;
@@ -493,29 +552,33 @@ impl StateSync<'_> {
     }
 }
 
-/// Lets the copied store take the place of the chain's.
-fn replace_state(dir: &Path) -> Result<(), StorageError> {
-    let state = dir.join(STATE_FILE);
-    fs::rename(dir.join(COPY_FILE), &state).at("replace", &state)?;
+/// Durably renames the download store, so that it replaces the chain's state store.
+fn replace_state_file(dir: &Path) -> Result<(), StorageError> {
+    let state_path = dir.join(STATE_FILE);
+    fs::rename(dir.join(DOWNLOAD_FILE), &state_path).at("replace", &state_path)?;
     Ok(sync_dir(dir)?)
 }
 
-/// Completes an adoption that a crash has interrupted after the copied store had its checkpoint. Returns the path of the chain's store.
+/// Completes an adoption that a crash interrupted after the download store got its checkpoint.
+/// Returns the path of the state store that the chain must open.
 pub(super) fn finish_adoption(
     dir: &Path,
     options: &StorageOptions,
 ) -> Result<PathBuf, StorageError> {
-    let path = dir.join(COPY_FILE);
-    // An unreadable copy is removed when the next one begins.
+    let download_path = dir.join(DOWNLOAD_FILE);
     let has_checkpoint = |store: StateStore| {
         store
             .base()
             .is_ok_and(|(checkpoint, _)| checkpoint.is_some())
     };
-    if path.exists() && open_store(&path, options).is_ok_and(has_checkpoint) {
+
+    // An unreadable download store is ignored here. The next state sync removes it.
+    let is_adopted =
+        download_path.exists() && open_store(&download_path, options).is_ok_and(has_checkpoint);
+    if is_adopted {
         match options.access {
-            Access::ReadWrite => replace_state(dir)?,
-            Access::ReadOnly => return Ok(path),
+            Access::ReadWrite => replace_state_file(dir)?,
+            Access::ReadOnly => return Ok(download_path),
         }
     }
     Ok(dir.join(STATE_FILE))

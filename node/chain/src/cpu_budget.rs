@@ -1,4 +1,5 @@
-//! A limit on the CPU time of an execution. Unlike a deadline, it does not depend on the load of the machine.
+//! A limit on the CPU time of an execution. Unlike a deadline, it does not depend on the load of
+//! the machine.
 
 use std::{
     cell::Cell,
@@ -7,38 +8,43 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// The thread's clock costs a system call, and the EVM asks every few microseconds.
+/// Shortest interval between two readings of the thread's CPU clock. Each costs a system call, and
+/// the EVM checks its budget every few microseconds.
 const READ_INTERVAL: Duration = Duration::from_millis(1);
 
-/// CPU time for the thread that creates it.
+/// An allowance of CPU time for the thread that creates it.
 #[derive(Debug)]
 pub struct CpuBudget {
-    /// The thread's clock when the budget is used up.
+    /// The value of the thread's CPU clock at which the budget is used up.
     end: Duration,
-    /// When the clock was last read, and what was left then.
+    /// When the CPU clock was last read, and how much of the budget remained then.
     last: Cell<(Instant, Duration)>,
 }
 
 impl CpuBudget {
     /// Starts a budget now.
-    pub fn new(time: Duration) -> Self {
+    pub fn new(cpu_time: Duration) -> Self {
         Self {
-            end: thread_time() + time,
-            last: Cell::new((Instant::now(), time)),
+            end: thread_cpu_time() + cpu_time,
+            last: Cell::new((Instant::now(), cpu_time)),
         }
     }
 
-    /// Returns the time that is left, to a millisecond.
+    /// Returns the remaining CPU time, accurate to a millisecond.
     pub fn left(&self) -> Duration {
         let now = Instant::now();
-        if now - self.last.get().0 >= READ_INTERVAL {
-            self.last.set((now, self.end.saturating_sub(thread_time())));
+        let (last_read_at, last_remaining) = self.last.get();
+        if now - last_read_at < READ_INTERVAL {
+            return last_remaining;
         }
-        self.last.get().1
+
+        let remaining = self.end.saturating_sub(thread_cpu_time());
+        self.last.set((now, remaining));
+        remaining
     }
 }
 
-fn thread_time() -> Duration {
+fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime)
         .try_into()
         .unwrap_or_default()

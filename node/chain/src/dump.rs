@@ -1,13 +1,15 @@
-//! The state at the head in the format of `geth dump`, from which another chain or client can start.
+//! Writes the state at the head in the format of `geth dump`, from which another chain or client
+//! can start.
 //!
-//! A dump names addresses and slots, and the store knows only their hashes:
+//! A dump lists addresses and storage slots, but the store knows only their hashes. The
+//! *preimages* of those hashes are found by executing the whole chain again:
 //!
 //! ```text
 //! genesis, blocks ──replay on a scratch store──▶ preimages ──sorted on disk──▶ values from the head ──▶ lines
 //! ```
 //!
-//! The state root is computed again from what is written, so a dump that lacks anything fails. Memory grows with neither the
-//! state nor the chain.
+//! The state root is recomputed from the output, so an incomplete dump fails. Memory use grows
+//! with neither the state nor the chain.
 
 mod lines;
 mod replay;
@@ -36,7 +38,7 @@ pub enum DumpError {
          slots; use a node that has them (HISTORY_BLOCKS=all), or import a snapshot with all blocks"
     )]
     Pruned {
-        /// Lowest height from which on the node has every block.
+        /// The node's oldest block: it holds every block from this height on.
         oldest: Height,
     },
     /// A block cannot be read.
@@ -48,16 +50,16 @@ pub enum DumpError {
     /// The node has not finished state sync.
     #[error("this node has no state yet; start it and wait until it has caught up")]
     NoState,
-    /// The genesis document has other accounts than the genesis block.
+    /// The accounts in the genesis document do not match the genesis block.
     #[error(
         "the accounts in {} do not match the genesis block; use the genesis document of this chain",
         path.display()
     )]
     OtherGenesis {
-        /// The document.
+        /// Path of the genesis document.
         path: PathBuf,
     },
-    /// A block does not execute as it did.
+    /// A block fails when it is executed again.
     #[error("block {height} cannot be replayed: {why}; use the newest release, or another node")]
     Replay {
         /// Height of the block.
@@ -65,15 +67,15 @@ pub enum DumpError {
         /// Cause.
         why: Box<ExecutionError>,
     },
-    /// What was written is not the state of the head.
+    /// The dumped accounts do not add up to the state of the head.
     #[error(
         "the dumped accounts have state root {found}, and the block has {expected}; use another node, and report a bug if \
          that fails too"
     )]
     Root {
-        /// Root of what was written.
+        /// State root of the dumped accounts.
         found: B256,
-        /// Root in the header.
+        /// State root in the head's header.
         expected: B256,
     },
     /// The chain on disk failed, or the genesis document cannot be read.
@@ -82,10 +84,10 @@ pub enum DumpError {
     /// A state cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
-    /// A file for sorting failed.
+    /// A temporary file for sorting the preimages cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The output failed.
+    /// The output cannot be written.
     #[error("the dump cannot be written: {0}{advice}", advice = hint(.0))]
     Write(io::Error),
 }
@@ -109,9 +111,9 @@ pub enum DumpProgress {
     Replaying(Replay),
     /// The state is being written.
     Writing {
-        /// Accounts and slots that are written.
+        /// Number of accounts and slots that are written so far.
         done: u64,
-        /// Accounts and slots at the last checkpoint.
+        /// Number of accounts and slots at the last checkpoint.
         total: u64,
     },
 }
@@ -119,21 +121,23 @@ pub enum DumpProgress {
 /// Size of a dumped state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DumpContents {
-    /// Accounts.
+    /// Number of accounts.
     pub accounts: u64,
-    /// Slots of all accounts.
+    /// Number of storage slots in all accounts.
     pub slots: u64,
 }
 
-/// Writes the state at the head as `geth dump` does. `genesis` is the document with its accounts. `scratch` is an empty
-/// directory, which the caller removes.
+/// Writes the state at the head as `geth dump` does.
+///
+/// `genesis_path` names the genesis document, including its accounts. `scratch_dir` is an empty
+/// directory, which the caller removes afterwards.
 ///
 /// # Errors
-/// When a block is missing or a disk fails: the output is of no use then.
+/// If a block is missing or a disk fails. The output must be discarded then.
 pub fn dump_state(
     chain: &Chain,
-    genesis: &Path,
-    scratch: &Path,
+    genesis_path: &Path,
+    scratch_dir: &Path,
     out: &mut dyn Write,
     report: &mut dyn FnMut(DumpProgress),
 ) -> Result<DumpContents, DumpError> {
@@ -144,18 +148,19 @@ pub fn dump_state(
     if chain.lacks_state() {
         return Err(DumpError::NoState);
     }
+
     let head = chain.head();
     let height = head.header.number;
-    let preimages = replay::preimages(&chain.inner, height, genesis, scratch, report)?;
+    let preimages = replay::preimages(&chain.inner, height, genesis_path, scratch_dir, report)?;
+
     let total = chain.inner.layers.base().leaves();
+    let mut report_written = |done: u64| report(DumpProgress::Writing { done, total });
     let state = chain.inner.state_at(height);
     lines::write(
         &state,
         &head.header,
         preimages.sorted()?,
         out,
-        &mut |done| {
-            report(DumpProgress::Writing { done, total });
-        },
+        &mut report_written,
     )
 }

@@ -1,8 +1,11 @@
 //! The tip of the chain and the epoch that governs the next block.
 //!
-//! An epoch begins above a block: above the one that carries its planned record, or above the base of
-//! its recovery or forced record. Such a record must be in the first block of its epoch; until then it is
-//! *due*.
+//! An epoch begins above a block: above the one that carries its planned record, or above the base
+//! of its recovery or forced record. The first block of the epoch must then carry that recovery or
+//! forced record. Until that block exists, the record is *due*.
+//!
+//! Each appointment of a new authority key starts a higher *generation*. The tip tracks the highest
+//! generation that the chain's records prove.
 
 use std::sync::Arc;
 
@@ -16,57 +19,59 @@ use axolotl_storage::schema::Checkpoint;
 
 use super::{FatalFault, Head, StorageError};
 
-/// The end of the chain, with the epochs up to there.
+/// The last applied block, with the validator sets of the epochs up to it.
 #[derive(Clone, Debug)]
 pub(super) struct Tip {
     pub(super) head: Arc<Head>,
-    /// The newest [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) sets; the last one governs the
-    /// next block.
+    /// The newest [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) sets. The last
+    /// one governs the next block.
     pub(super) sets: Arc<ValidatorSets>,
 }
 
 impl Head {
-    /// Returns the validators, and the record that is due, for the next block.
+    /// Returns the validators of the next block, and the record that it must carry, if any.
     pub(super) fn governance<'a>(
         &'a self,
         spec: &ChainSpec,
-        sets: &'a ValidatorSets,
+        validator_sets: &'a ValidatorSets,
     ) -> Governance<'a> {
-        let succeeded = self.previous_validators.as_deref();
+        let due_record = match (self.due.as_deref(), self.previous_validators.as_deref()) {
+            (Some(signed), Some(succeeded)) => Some(DueRecord {
+                signed,
+                succeeded,
+                adopting: voters_of_adopted_block(&spec.chain, validator_sets, &signed.record),
+            }),
+            _ => None,
+        };
+
         Governance {
             validators: &self.validators,
-            due: self
-                .due
-                .as_deref()
-                .zip(succeeded)
-                .map(|(signed, succeeded)| DueRecord {
-                    signed,
-                    succeeded,
-                    adopting: voters_of_adopted_block(&spec.chain, sets, &signed.record),
-                }),
+            due: due_record,
         }
     }
 
-    /// Returns the position on the chain. Two heads of one height differ in the epoch that governs the
-    /// next block.
+    /// Returns the height, and the epoch that governs the next block. Together they order the heads
+    /// of a chain: a recovery or forced record changes the epoch without adding a block.
     pub(super) fn place(&self) -> (u64, axolotl_common::Epoch) {
         (self.header.number, self.validators.epoch())
     }
 }
 
-/// The set of a planned record that a block puts into force.
+/// Returns the validator set of the planned record that a block carries, if it carries one.
 pub(super) fn planned(spec: &ChainSpec, block: &Block) -> Option<ValidatorSet> {
     let signed = block.record()?;
     let is_planned = signed.record.kind.is_planned();
     is_planned.then(|| set_of(spec, &signed.record))
 }
 
+/// Returns the validator set that a record defines.
 pub(super) fn set_of(spec: &ChainSpec, record: &EpochRecord) -> ValidatorSet {
     ValidatorSet::new(&spec.chain, record, spec.genesis.axolotl().quorum)
 }
 
-/// Returns the generation that a final record proves for good: the one that it anchors, or else that of its signer.
-fn generation_of(spec: &ChainSpec, signed: &SignedRecord) -> u64 {
+/// Returns the authority generation that a final record proves permanently: the one that the record
+/// anchors on the chain, or else that of the record's signer.
+fn proven_generation(spec: &ChainSpec, signed: &SignedRecord) -> u64 {
     if let Some(charter) = signed.record.charter() {
         return charter.generation();
     }
@@ -74,23 +79,25 @@ fn generation_of(spec: &ChainSpec, signed: &SignedRecord) -> u64 {
     signer.map_or(0, |authority| authority.generation)
 }
 
-/// Returns whether an authority signed the record that adopts a block of `governing`. The owners in the record count too, if it is
-/// among the `known` epochs.
+/// Returns whether a valid authority signed a record that adopts a block of `governing_set`.
+///
+/// The authority may have been appointed by the owners of that set. If the record's own epoch is
+/// among `known_sets`, the owners that the record names count too.
 pub(super) fn is_signed<'a>(
     spec: &ChainSpec,
-    governing: &'a ValidatorSet,
-    mut known: impl Iterator<Item = &'a ValidatorSet>,
+    governing_set: &'a ValidatorSet,
+    mut known_sets: impl Iterator<Item = &'a ValidatorSet>,
     signed: &SignedRecord,
 ) -> bool {
-    let hash = signed.record.hash(&spec.chain);
-    let mut sets = [governing]
-        .into_iter()
-        .chain(known.find(|set| set.record_hash() == hash));
-    sets.any(|set| {
+    let record_hash = signed.record.hash(&spec.chain);
+    let set_of_record = known_sets.find(|set| set.record_hash() == record_hash);
+
+    let is_authorized_by = |set: &ValidatorSet| {
         spec.authorities
             .signer(&spec.chain, set.ownership(), signed)
             .is_some()
-    })
+    };
+    is_authorized_by(governing_set) || set_of_record.is_some_and(is_authorized_by)
 }
 
 impl Tip {
@@ -102,9 +109,9 @@ impl Tip {
         hash: B256,
         proof: &BlockProof,
     ) -> Self {
-        let carried = block
+        let carried_generation = block
             .record()
-            .map_or(0, |signed| generation_of(spec, &signed));
+            .map_or(0, |signed| proven_generation(spec, &signed));
         let head = Head {
             header: block.header.clone(),
             hash,
@@ -113,29 +120,32 @@ impl Tip {
             previous_validators: None,
             due: None,
             last_builder: builder_of(&block.header),
-            generation: self.head.generation.max(carried),
+            generation: self.head.generation.max(carried_generation),
         };
-        let mut next = Self {
+        let mut new_tip = Self {
             head: Arc::new(head),
             sets: Arc::clone(&self.sets),
         };
+
+        // An adopted block can begin two epochs: first that of the planned record which it carries,
+        // and then that of the record which adopts it.
         if let Some(set) = planned(spec, block) {
-            next = next.governed_by(set, None);
+            new_tip = new_tip.governed_by(set, None);
         }
         if let Some(signed) = proof.record() {
-            next = next.under(spec, Arc::new(signed.clone()));
+            new_tip = new_tip.under(spec, Arc::new(signed.clone()));
         }
-        next
+        new_tip
     }
 
     /// Returns the tip after a recovery or forced record takes effect on this one.
     pub(super) fn under(&self, spec: &ChainSpec, signed: Arc<SignedRecord>) -> Self {
-        let generation = generation_of(spec, &signed);
-        let next = self.governed_by(set_of(spec, &signed.record), Some(signed));
-        next.knowing(generation)
+        let generation = proven_generation(spec, &signed);
+        let new_tip = self.governed_by(set_of(spec, &signed.record), Some(signed));
+        new_tip.knowing(generation)
     }
 
-    /// Returns this tip with a generation that was met elsewhere, unless its own is higher.
+    /// Returns this tip with its authority generation raised to at least the given one.
     pub(super) fn knowing(mut self, generation: u64) -> Self {
         if generation > self.head.generation {
             Arc::make_mut(&mut self.head).generation = generation;
@@ -143,11 +153,12 @@ impl Tip {
         self
     }
 
-    fn governed_by(&self, set: ValidatorSet, due: Option<Arc<SignedRecord>>) -> Self {
+    /// Returns a tip at the same block, above which the epoch of `set` begins.
+    fn governed_by(&self, set: ValidatorSet, due_record: Option<Arc<SignedRecord>>) -> Self {
         let head = Head {
             validators: Arc::new(set.clone()),
             previous_validators: Some(Arc::clone(&self.head.validators)),
-            due,
+            due: due_record,
             ..(*self.head).clone()
         };
         Self {
@@ -156,7 +167,7 @@ impl Tip {
         }
     }
 
-    /// Returns whether a record, already checked, takes effect on this tip.
+    /// Returns whether a record, which must be verified already, takes effect directly on this tip.
     pub(super) fn awaits(&self, record: &EpochRecord) -> bool {
         let validators = &self.head.validators;
         record.base_height == self.head.height()
@@ -164,16 +175,20 @@ impl Tip {
             && record.succeeds == validators.record_hash()
     }
 
-    /// Returns whether the chain up to here may have gone through another tip: its epoch is that one's, or was before. Epochs
-    /// that are too old to be known count as passed.
+    /// Returns whether the chain up to this tip may have passed through `other`, judging by the
+    /// epochs alone: the epoch of `other` must be one of this chain's. An epoch whose validator set
+    /// this tip does not hold, for example because it is too old, is assumed to match.
     pub(super) fn has_passed(&self, other: &Self) -> bool {
-        let validators = &other.head.validators;
-        let known = self.sets.get(&validators.epoch());
-        let is_same = known.is_none_or(|set| set.record_hash() == validators.record_hash());
-        self.head.validators.epoch() >= validators.epoch() && is_same
+        let other_set = &other.head.validators;
+        let has_reached_epoch = self.head.validators.epoch() >= other_set.epoch();
+        let agrees_on_epoch = self
+            .sets
+            .get(&other_set.epoch())
+            .is_none_or(|set| set.record_hash() == other_set.record_hash());
+        has_reached_epoch && agrees_on_epoch
     }
 
-    /// Returns the tip at block 0.
+    /// Returns the tip at the genesis block.
     pub(super) fn genesis(spec: &ChainSpec) -> Self {
         let set = set_of(spec, &spec.genesis.first_epoch_record());
         let head = Head {
@@ -207,25 +222,28 @@ impl Tip {
         }
     }
 
-    /// The tip at a checkpoint.
+    /// Returns the tip at a checkpoint. `proof` is that of the checkpoint's block, if readable.
     pub(super) fn at(
         checkpoint: &Checkpoint,
         proof: Option<BlockProof>,
     ) -> Result<Self, StorageError> {
-        let mut newest = checkpoint.sets.values().rev();
-        let validators = newest
+        let mut sets_newest_first = checkpoint.sets.values().rev();
+        let validators = sets_newest_first
             .next()
             .ok_or_else(|| StorageError::fatal(FatalFault::NoValidators))?;
-        let previous = newest.next().filter(|_| checkpoint.begins);
+
+        // A head has previous validators only if an epoch ends at its block.
+        let previous_validators = sets_newest_first.next().filter(|_| checkpoint.begins);
+        let is_genesis = checkpoint.hash == checkpoint.genesis;
+
         let head = Head {
             header: checkpoint.header.clone(),
             hash: checkpoint.hash,
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
             validators: Arc::new(validators.clone()),
-            previous_validators: previous.cloned().map(Arc::new),
+            previous_validators: previous_validators.cloned().map(Arc::new),
             due: checkpoint.due.clone().map(Arc::new),
-            last_builder: builder_of(&checkpoint.header)
-                .filter(|_| checkpoint.hash != checkpoint.genesis),
+            last_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
             generation: checkpoint.generation,
         };
         Ok(Self {

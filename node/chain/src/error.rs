@@ -19,7 +19,7 @@ pub enum StorageError {
     /// The process must end with this reason.
     #[error(transparent)]
     Fatal(Arc<FatalFault>),
-    /// The record of a block is damaged: it is fetched from peers ([`super::Scrub`]).
+    /// A block is damaged in the log, and must be fetched from peers: see [`super::Scrub`].
     #[error("block {height} is damaged in the block log at position {position}: {why}")]
     Damaged {
         /// Height of the block.
@@ -43,7 +43,7 @@ pub enum StorageError {
     /// The parent of a block is not the tip.
     #[error("block {height} does not extend the tip {tip}")]
     NotOnTip {
-        /// Its height.
+        /// Height of the block.
         height: Height,
         /// Height of the tip.
         tip: Height,
@@ -69,14 +69,14 @@ pub enum StorageError {
     },
 }
 
-/// The state on disk is unknown (disk full, failed write or sync), or the node cannot continue from
-/// it.
+/// Why the process must end: the contents of the disk are unknown (disk full, failed write or
+/// sync), or the node cannot continue from them.
 #[derive(Debug, thiserror::Error)]
 pub enum FatalFault {
     /// The block log failed.
     #[error("block log: {0}")]
     Log(#[from] LogError),
-    /// A file failed.
+    /// An operation on a file failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The state store failed.
@@ -91,7 +91,7 @@ pub enum FatalFault {
         path.display()
     )]
     OtherAccounts {
-        /// The document.
+        /// Path of the genesis document.
         path: PathBuf,
     },
     /// The state cannot be read.
@@ -103,10 +103,10 @@ pub enum FatalFault {
     /// An execution without a time limit was interrupted.
     #[error("an execution without a limit was interrupted")]
     Interrupted,
-    /// The thread that writes checkpoints did not start.
+    /// A thread for a checkpoint or other low-priority work did not start.
     #[error("cannot start the checkpoint thread: {0}")]
     Thread(io::Error),
-    /// The thread that writes checkpoints panicked.
+    /// A thread for a checkpoint or other low-priority work panicked.
     #[error("the checkpoint thread panicked")]
     Panic,
     /// The checkpoint names no validators.
@@ -115,7 +115,7 @@ pub enum FatalFault {
     /// The state store is still unusable after a rebuild.
     #[error("the state store is still unusable after a rebuild: {0}")]
     Rebuilt(Unusable),
-    /// A file with what this node has acknowledged is damaged.
+    /// The file of the staged draft is damaged, and this node has acknowledged that draft.
     #[error(
         "{path} is damaged: {source}; this node has acknowledged its contents: keep the directory, and give the node a new one"
     )]
@@ -133,10 +133,10 @@ pub enum Unusable {
     /// The store is damaged.
     #[error(transparent)]
     Damaged(StoreError),
-    /// A block of its file is damaged.
+    /// A disk block of the store's file is damaged.
     #[error("{0}")]
     DamagedBlock(DamagedBlock),
-    /// The store holds a part of the genesis.
+    /// The store holds only some of the genesis accounts.
     #[error("the genesis accounts were only partially written")]
     Unfinished,
     /// The store's state root differs from the one in the header.
@@ -144,7 +144,7 @@ pub enum Unusable {
     Root {
         /// Height of the checkpoint.
         height: Height,
-        /// Root of what it holds.
+        /// Root of the state in the store.
         found: B256,
         /// Root in the header.
         expected: B256,
@@ -157,7 +157,7 @@ pub enum ReplayFault {
     /// The block is invalid.
     #[error(transparent)]
     Invalid(Box<InvalidBlock>),
-    /// Another block.
+    /// Executing the block results in another block hash.
     #[error("it gives block {0}")]
     OtherBlock(B256),
     /// The block has no proof of finality.
@@ -174,7 +174,7 @@ pub enum RepairFault {
     /// The bytes are another block.
     #[error("its hash is {0}")]
     OtherBlock(B256),
-    /// The proof is of another block.
+    /// The proof is for another block.
     #[error("the proof is for another block")]
     OtherProof,
     /// The certificate is invalid.
@@ -201,7 +201,7 @@ impl From<BlockError> for RepairFault {
 }
 
 impl StorageError {
-    /// An error that ends the process.
+    /// Creates an error that ends the process.
     pub(super) fn fatal(fault: impl Into<FatalFault>) -> Self {
         Self::Fatal(Arc::new(fault.into()))
     }
@@ -259,7 +259,7 @@ impl From<BlockLogError> for StorageError {
 /// Why the state of a block is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateUnavailable {
-    /// The node has not taken over the state of a peer yet.
+    /// The node has no state until state sync completes.
     #[error("this node has no state yet: state sync is in progress")]
     Missing,
     /// The block does not exist yet.
@@ -270,7 +270,7 @@ pub enum StateUnavailable {
         /// Height of the head.
         head: Height,
     },
-    /// The block is older than the state that this node began with.
+    /// The block is older than the first state that this node had.
     #[error(
         "state of block {height} is not available: this node joined at block {first}, by state sync or from a snapshot, and \
          never had earlier state; ask an archive node"
@@ -281,7 +281,7 @@ pub enum StateUnavailable {
         /// Height of the first state.
         first: Height,
     },
-    /// The block is too old.
+    /// The block has fallen out of the state history.
     #[error(
         "state of block {height} is not available: this node keeps the state of blocks {oldest} to \
          {head}; ask an archive node, or set STATE_HISTORY"
@@ -294,7 +294,7 @@ pub enum StateUnavailable {
         /// Height of the head.
         head: Height,
     },
-    /// The state is there, but too much has changed since to compute the tries of the block.
+    /// The state is available, but computing the block's tries would take too long.
     #[error(
         "proof for block {height} is not available: too many accounts have changed since; ask for a \
          newer block"

@@ -1,7 +1,11 @@
-//! The stream of blocks that a node sends to a continuous backup: frames of a length (4 bytes, little-endian) and borsh.
+//! The stream of blocks that a node sends to a continuous backup.
 //!
-//! It opens with the earlier blocks that begin epochs, so that a [`History`](crate::History) can verify it from the genesis. On
-//! request, each frame is followed by a record with the [`BlockResults`] of its blocks.
+//! The stream consists of *stream records*: a length (4 bytes, little-endian), then that many bytes
+//! of borsh. A record holds a [`Frame`] of blocks. On request, each frame is followed by a record
+//! with the [`BlockResults`] of its blocks.
+//!
+//! The stream opens with all earlier blocks that begin epochs, so that a
+//! [`History`](crate::History) can verify it from the genesis.
 
 use std::{
     collections::VecDeque,
@@ -13,105 +17,120 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::{Chain, Replacement, ServedBlock, SnapshotFileError};
 
-const FRAME_BLOCKS: usize = 1_024;
-/// A frame has no more, unless its only block does.
-const FRAME_BYTES: usize = 1 << 20;
-/// The largest block, with the records below it.
-const MAX_FRAME_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
+/// Limit on the blocks in a frame.
+const MAX_FRAME_BLOCKS: usize = 1_024;
+/// Limit on the bytes of a frame's blocks, and on those of their results. Only a frame with a
+/// single block may exceed it.
+const TARGET_FRAME_BYTES: usize = 1 << 20;
+/// Limit on a stream record that is read: enough for the largest block, and the epoch records that
+/// took effect directly below it.
+const MAX_STREAM_RECORD_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
 
-/// The first byte of a record of results. No frame starts with it.
+/// The first byte of a record of results. A frame starts with a boolean, so never with this byte.
 const RESULTS_TAG: u8 = 2;
 
 /// What the execution of a block produced.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockResults {
-    /// Its encoded receipts.
+    /// The block's encoded receipts.
     pub receipts: Vec<u8>,
-    /// Its encoded revert reasons, if it has any. Nothing proves them.
+    /// The block's encoded revert reasons, if it has any. No hash covers them, so they cannot be
+    /// verified.
     pub failures: Option<Vec<u8>>,
 }
 
 impl BlockResults {
-    /// Returns its bytes.
+    /// Returns the size of the results in bytes.
     pub fn size(&self) -> usize {
         self.receipts.len() + self.failures.as_ref().map_or(0, Vec::len)
     }
 
-    /// Reads the results that follow a frame; the opening blocks have none. `None` if the sender's release lacks them.
+    /// Reads the results that follow a frame. The list is empty for the blocks that open the
+    /// stream. Returns `None` if the sender runs a release that does not send results.
     ///
     /// # Errors
-    /// When the stream fails, or holds something else.
+    /// If the stream fails, or its contents are malformed.
     pub fn read(stream: &mut dyn Read) -> io::Result<Option<Vec<Self>>> {
         let record = read_record(stream)?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let results = record.strip_prefix(&[RESULTS_TAG]);
-        results.map(borsh::from_slice).transpose()
+        let Some(encoded) = record.strip_prefix(&[RESULTS_TAG]) else {
+            return Ok(None);
+        };
+        borsh::from_slice(encoded).map(Some)
     }
 }
 
-/// A part of the stream.
+/// A batch of consecutive blocks in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Frame {
-    /// Whether the node had no later block.
+    /// Whether the node had no later block when it sent the frame.
     pub is_at_head: bool,
-    /// Blocks, the oldest first. None in a heartbeat.
+    /// The blocks, oldest first. A frame without blocks is a heartbeat.
     pub blocks: Vec<ServedBlock>,
 }
 
 impl Frame {
-    /// Reads the next frame; `None` at the end of the stream.
+    /// Reads the next frame. Returns `None` at the end of the stream.
     ///
     /// # Errors
-    /// When the stream fails, or holds something else.
+    /// If the stream fails, or its contents are malformed.
     pub fn read(stream: &mut dyn Read) -> io::Result<Option<Self>> {
         let record = read_record(stream)?;
         record.as_deref().map(borsh::from_slice).transpose()
     }
 
-    /// Returns the frame as it is sent.
+    /// Encodes the frame as a stream record.
     pub fn encode(&self) -> Vec<u8> {
         encode_record(self)
     }
 }
 
+/// Reads the contents of the next stream record. Returns `None` at the end of the stream.
 fn read_record(stream: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
-    let mut length = [0; 4];
-    if stream.read(&mut length[..1])? == 0 {
+    // Read the first byte separately, to distinguish the end of the stream from a truncated length.
+    let mut length_bytes = [0; 4];
+    if stream.read(&mut length_bytes[..1])? == 0 {
         return Ok(None);
     }
-    stream.read_exact(&mut length[1..])?;
-    let length = u32::from_le_bytes(length);
-    if length as usize > MAX_FRAME_BYTES {
+    stream.read_exact(&mut length_bytes[1..])?;
+
+    let length = u32::from_le_bytes(length_bytes);
+    if length as usize > MAX_STREAM_RECORD_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let mut bytes = Vec::new();
-    stream.take(length.into()).read_to_end(&mut bytes)?;
-    Ok(Some(bytes))
+
+    let mut contents = Vec::new();
+    stream.take(length.into()).read_to_end(&mut contents)?;
+    Ok(Some(contents))
 }
 
 fn encode_record(value: &impl BorshSerialize) -> Vec<u8> {
-    let bytes = borsh::to_vec(value).expect("writing to a Vec does not fail");
-    [&(bytes.len() as u32).to_le_bytes()[..], &bytes].concat()
+    let contents = borsh::to_vec(value).expect("writing to a Vec does not fail");
+    let length_bytes = (contents.len() as u32).to_le_bytes();
+    [&length_bytes[..], &contents].concat()
 }
 
-/// Produces the stream.
+/// Produces the stream from a chain, one frame at a time.
 #[derive(Debug)]
 pub struct BlockFeed {
     chain: Chain,
-    /// The earlier blocks that are still to be sent, once they were looked up.
+    /// The earlier blocks that begin epochs and are still to be sent. `None` until the first frame
+    /// looks them up.
     opening: Option<VecDeque<Height>>,
+    /// The first height of the next frame that follows those opening blocks.
     next: Height,
     is_at_head: bool,
+    /// Whether each frame is followed by the results of its blocks.
     has_results: bool,
 }
 
 impl BlockFeed {
-    /// Starts at the block nearest to `from` that the chain has.
+    /// Starts at `from`, or else at the nearest block that the chain holds.
     pub fn new(chain: Chain, from: Height) -> Self {
-        let next = from.min(chain.head().height()).max(chain.oldest_block());
+        let first_height = from.min(chain.head().height()).max(chain.oldest_block());
         Self {
             chain,
             opening: None,
-            next,
+            next: first_height,
             is_at_head: false,
             has_results: false,
         }
@@ -119,42 +138,53 @@ impl BlockFeed {
 
     /// Sets whether the results of the blocks are sent too.
     #[must_use]
-    pub fn with_results(self, has_results: bool) -> Self {
+    pub fn with_results(self, send_results: bool) -> Self {
         Self {
-            has_results,
+            has_results: send_results,
             ..self
         }
     }
 
-    /// Whether the last frame reached the head.
+    /// Returns whether the last frame reached the head.
     pub fn is_at_head(&self) -> bool {
         self.is_at_head
     }
 
-    /// Reads the next frame from the disk, and encodes it.
+    /// Reads the next frame from disk. Returns it encoded, followed by its results if requested.
     ///
     /// # Errors
-    /// When a block is damaged, or was pruned meanwhile.
+    /// If a block is damaged, or was pruned meanwhile.
     pub fn next_frame(&mut self) -> Result<Vec<u8>, SnapshotFileError> {
         if self.opening.is_none() {
             self.opening = Some(self.chain.epochs().epoch_blocks_below(self.next)?.into());
         }
-        let earlier = self.opening.as_mut().and_then(VecDeque::pop_front);
-        let (from, count) = earlier.map_or((self.next, FRAME_BLOCKS), |height| (height, 1));
+
+        // The opening blocks are not consecutive, so each is sent in a frame of its own.
+        let opening_height = self.opening.as_mut().and_then(VecDeque::pop_front);
+        let (from, max_blocks) = match opening_height {
+            Some(height) => (height, 1),
+            None => (self.next, MAX_FRAME_BLOCKS),
+        };
+
         let head = self.chain.head().height();
-        let mut blocks = self.chain.raw_blocks(from, count, FRAME_BYTES)?;
+        let mut blocks = self
+            .chain
+            .raw_blocks(from, max_blocks, TARGET_FRAME_BYTES)?;
         if blocks.is_empty() && from <= head {
             return Err(SnapshotFileError::MissingBlock(from));
         }
+
         let mut results = Vec::new();
-        if earlier.is_none() {
+        if opening_height.is_none() {
             if self.has_results {
-                results = self.results(from, blocks.len())?;
+                // Blocks whose results do not fit are left for the next frame.
+                results = self.read_results(from, blocks.len())?;
                 blocks.truncate(results.len());
             }
             self.next = Height(from.0 + blocks.len() as u64);
             self.is_at_head = self.next > head;
         }
+
         let frame = Frame {
             is_at_head: self.is_at_head,
             blocks: blocks.into_iter().map(Into::into).collect(),
@@ -166,23 +196,33 @@ impl BlockFeed {
         Ok(bytes)
     }
 
-    /// Reads the results of at most so many blocks, as far as they fit into a frame.
-    fn results(&self, from: Height, count: usize) -> Result<Vec<BlockResults>, SnapshotFileError> {
-        let (mut all, mut bytes) = (Vec::new(), 0);
-        for height in (from.0..).take(count).map(Height) {
-            let results = Replacement::read(&self.chain, height)?.and_then(|block| {
-                Some(BlockResults {
-                    receipts: block.receipts?.into(),
-                    failures: block.failures,
-                })
-            });
-            let results = results.ok_or(SnapshotFileError::MissingBlock(height))?;
-            bytes += results.size();
-            if bytes > FRAME_BYTES && !all.is_empty() {
+    /// Reads the results of up to `max_blocks` consecutive blocks, as many as fit into a frame.
+    fn read_results(
+        &self,
+        from: Height,
+        max_blocks: usize,
+    ) -> Result<Vec<BlockResults>, SnapshotFileError> {
+        let mut frame_results = Vec::new();
+        let mut total_bytes = 0;
+
+        for height in (from.0..).take(max_blocks).map(Height) {
+            let Some(block) = Replacement::read(&self.chain, height)? else {
+                return Err(SnapshotFileError::MissingBlock(height));
+            };
+            let Some(receipts) = block.receipts else {
+                return Err(SnapshotFileError::MissingBlock(height));
+            };
+            let results = BlockResults {
+                receipts: receipts.into(),
+                failures: block.failures,
+            };
+
+            total_bytes += results.size();
+            if total_bytes > TARGET_FRAME_BYTES && !frame_results.is_empty() {
                 break;
             }
-            all.push(results);
+            frame_results.push(results);
         }
-        Ok(all)
+        Ok(frame_results)
     }
 }

@@ -1,8 +1,13 @@
-//! Follows the epochs of a chain by the blocks that begin them, without the blocks in between.
+//! Follows the epochs of a chain like a light client: by the blocks that begin them, without the
+//! blocks in between.
 //!
-//! Each epoch begins with a record: in a block, or between two blocks, and then the upper one carries it. The validators of
-//! an epoch prove the block that ends it. So the blocks with records, from the genesis on, say who may prove any block of
-//! the chain.
+//! Each epoch begins with a record. A planned record is carried in a block. Other records take
+//! effect between two blocks, and then the upper block carries them; such a record may also *adopt*
+//! the lower block, and is then that block's proof. A block *begins an epoch* if it carries a
+//! record or was adopted by one.
+//!
+//! The validators of an epoch prove the block that ends it. So these blocks, from the genesis on,
+//! determine which validators may prove any block of the chain.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -28,13 +33,13 @@ use super::{
     epochs::{Tip, set_of},
 };
 
-/// Why a block does not follow from those before it: the fault of the peer that gave it.
+/// Why a block does not follow from those before it. The peer that sent the block is at fault.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FollowFault {
     /// The bytes are not a block.
     #[error(transparent)]
     Undecodable(Arc<BlockError>),
-    /// The block is not above the last one, or not of the same chain.
+    /// The block is not above the last one, or belongs to another chain.
     #[error("block {0} does not follow the blocks before it")]
     OutOfOrder(Height),
     /// The header commits to other transactions or requests.
@@ -43,7 +48,7 @@ pub enum FollowFault {
     /// The header commits to other receipts.
     #[error("the receipts of block {0} do not match its header")]
     OtherReceipts(Height),
-    /// The proof is of another block.
+    /// The proof is for another block.
     #[error("the proof of block {0} is for another block")]
     OtherProof(Height),
     /// The certificate is invalid.
@@ -62,7 +67,7 @@ pub enum FollowFault {
         /// Cause.
         why: Box<PlannedFault>,
     },
-    /// A record that stands between blocks has no place there.
+    /// A record that takes effect between blocks is invalid at this point of the chain.
     #[error("a record ahead of block {height}, or adopting it: {why}")]
     Record {
         /// Height of the block.
@@ -78,7 +83,7 @@ impl From<BlockError> for FollowFault {
     }
 }
 
-/// Knows who may prove the next block.
+/// Verifies blocks in ascending order, and tracks which validators may prove the next one.
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     spec: Arc<ChainSpec>,
@@ -108,22 +113,22 @@ impl Follower {
         &self.timelines
     }
 
-    /// Returns the tip above the last block that was followed.
+    /// Returns the tip after the last block that was followed.
     pub(crate) fn tip(&self) -> &Tip {
         &self.tip
     }
 
-    /// Takes a block above the last one. Every block between them must begin no epoch. After an error nothing has
-    /// changed.
+    /// Verifies a block above the last one, and advances to it. Blocks may be skipped, unless they
+    /// begin an epoch. After an error nothing has changed.
     ///
     /// # Errors
     /// See [`FollowFault`].
     pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, FollowFault> {
-        let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None);
-        self.follow_decoded(raw, block?)
+        let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None)?;
+        self.follow_decoded(raw, block)
     }
 
-    /// As [`Self::follow`], for a caller that has decoded the block.
+    /// Follows a block like [`Self::follow`], for a caller that has already decoded it.
     pub(crate) fn follow_decoded(
         &mut self,
         raw: &RawBlock,
@@ -135,85 +140,112 @@ impl Follower {
         self.follow_header(raw, block)
     }
 
-    /// As [`Self::follow_decoded`], by the header and the requests alone.
+    /// Follows a block like [`Self::follow_decoded`], but ignores its transactions.
     pub(crate) fn follow_header(
         &mut self,
         raw: &RawBlock,
         block: Block,
     ) -> Result<Block, FollowFault> {
-        let (spec, mut timelines) = (&self.spec, self.timelines.clone());
+        let spec = &self.spec;
         let height = Height(block.header.number);
         if block.header.requests_hash != Some(requests_hash(&block.requests)) {
             return Err(FollowFault::OtherBody(height));
         }
-        let tip = self.tip.below(&block.header);
-        let mut tip = tip.ok_or(FollowFault::OutOfOrder(height))?;
+
+        // Work on copies of the tip and the timelines, so that an error changes nothing.
+        let mut timelines = self.timelines.clone();
+        let mut parent_tip = self
+            .tip
+            .at_parent_of(&block.header)
+            .ok_or(FollowFault::OutOfOrder(height))?;
+
+        // Records that took effect directly below the block determine its validators.
         for signed in &raw.records {
-            if self.is_placed(&tip, signed, None, height)? {
-                tip = tip.under(spec, Arc::clone(signed));
+            if self.record_takes_effect(&parent_tip, signed, None, height)? {
+                parent_tip = parent_tip.under(spec, Arc::clone(signed));
                 timelines.note_record(&spec.chain, &signed.record);
             }
         }
+
+        // The block is final by a certificate of those validators, or by a record that adopts it.
         let hash = block.hash();
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
             return Err(FollowFault::OtherProof(height));
         }
+        let validators = &parent_tip.head.validators;
         match &raw.proof {
             BlockProof::Certificate(certificate) => certificate
-                .verify(&spec.chain, &tip.head.validators)
+                .verify(&spec.chain, validators)
                 .map_err(|why| FollowFault::Certificate { height, why })?,
             BlockProof::Record(signed) => {
-                if !self.is_placed(&tip, signed, Some(&raw.block), height)? {
+                if !self.record_takes_effect(&parent_tip, signed, Some(&raw.block), height)? {
                     return Err(FollowFault::OtherProof(height));
                 }
                 timelines.note_record(&spec.chain, &signed.record);
             }
         }
-        // Who has a quorum of the keys of an old epoch proves any block of it, but signs no record in the authority's place.
+
+        // Check a planned record although its block is certified. An attacker with a quorum of an
+        // old epoch's keys can certify any block, but cannot sign a record as the authority.
         if let Some(signed) = block.record()
             && signed.record.kind.is_planned()
         {
-            let (chain, validators) = (&spec.chain, &tip.head.validators);
-            let checked = check_planned(chain, &spec.authorities, validators, height, &signed);
-            checked.map_err(|why| FollowFault::Planned {
-                height,
-                why: Box::new(why),
-            })?;
+            check_planned(&spec.chain, &spec.authorities, validators, height, &signed).map_err(
+                |why| FollowFault::Planned {
+                    height,
+                    why: Box::new(why),
+                },
+            )?;
         }
-        self.tip = tip.above(spec, &block, hash, &raw.proof);
+
+        self.tip = parent_tip.above(spec, &block, hash, &raw.proof);
         self.last = Some(raw.clone());
         self.timelines = timelines;
         Ok(block)
     }
 
-    /// Takes the block whose state is copied: one above the last one, or the last one once more, if it begins an epoch.
-    /// Returns it as it was verified: the proof that comes with it the second time may be another one. The records above it
-    /// take force, too; those that cannot are left out.
+    /// Follows the final block of a walk, such as the block whose state a peer serves. If that
+    /// block begins an epoch, it may be the one that was followed last.
+    ///
+    /// Also applies the records that take effect above the block, and ignores invalid ones.
+    /// Returns the decoded block, and the raw block with the proof and records to be stored.
     ///
     /// # Errors
     /// See [`FollowFault`].
     pub(crate) fn end_at(&mut self, raw: &RawBlock) -> Result<(Block, RawBlock), FollowFault> {
         let height = raw.proof.height();
-        let records = raw.records.iter().cloned();
-        let (above, ahead): (Vec<_>, Vec<_>) =
-            records.partition(|signed| signed.record.base_height == height);
-        let last = self.last.clone();
-        let (block, mut verified) = match last.filter(|last| last.proof.height() == height) {
-            Some(last) if last.block != raw.block => return Err(FollowFault::OutOfOrder(height)),
-            Some(last) => {
-                let block = Block::decode(&last.block, self.spec.chain.id, &|_| None)?;
-                (block, last)
+        let (records_above, records_below): (Vec<_>, Vec<_>) = raw
+            .records
+            .iter()
+            .cloned()
+            .partition(|signed| signed.record.base_height == height);
+
+        let already_followed = self
+            .last
+            .clone()
+            .filter(|last| last.proof.height() == height);
+        let (block, mut verified) = match already_followed {
+            // Keep the proof that was verified the first time. The one in `raw` may be forged.
+            Some(followed) => {
+                if followed.block != raw.block {
+                    return Err(FollowFault::OutOfOrder(height));
+                }
+                let block = Block::decode(&followed.block, self.spec.chain.id, &|_| None)?;
+                (block, followed)
             }
             None => {
-                let raw = RawBlock {
-                    records: ahead,
+                let without_records_above = RawBlock {
+                    records: records_below,
                     ..raw.clone()
                 };
-                (self.follow(&raw)?, raw)
+                let block = self.follow(&without_records_above)?;
+                (block, without_records_above)
             }
         };
-        for signed in above {
-            if matches!(self.is_placed(&self.tip, &signed, None, height), Ok(true)) {
+
+        for signed in records_above {
+            let takes_effect = self.record_takes_effect(&self.tip, &signed, None, height);
+            if matches!(takes_effect, Ok(true)) {
                 self.tip = self.tip.under(&self.spec, Arc::clone(&signed));
                 self.timelines.note_record(&self.spec.chain, &signed.record);
                 verified.records.push(signed);
@@ -222,18 +254,18 @@ impl Follower {
         Ok((block, verified))
     }
 
-    /// Returns whether a record takes force above this tip, or above the block there that it adopts; `false` when its epoch
-    /// was in force before.
-    fn is_placed(
+    /// Validates a record that takes effect above `tip`, or above the next block if it adopts that
+    /// block. Returns `false` if the record's epoch has already been in force.
+    fn record_takes_effect(
         &self,
         tip: &Tip,
         signed: &SignedRecord,
-        adopted: Option<&[u8]>,
+        adopted_block: Option<&[u8]>,
         height: Height,
     ) -> Result<bool, FollowFault> {
         let view = tip.view(&self.spec, &|_| None);
-        match validate_record(&view, signed, adopted, &Unexecuted(&self.spec)) {
-            Ok(placed) => Ok(placed.is_some()),
+        match validate_record(&view, signed, adopted_block, &SkipExecution(&self.spec)) {
+            Ok(new_epoch) => Ok(new_epoch.is_some()),
             Err(RecordValidationError::Rejected(why)) => {
                 let why = Box::new(why);
                 Err(FollowFault::Record { height, why })
@@ -243,16 +275,17 @@ impl Follower {
     }
 }
 
-/// Follows the epochs up to a block and keeps nothing: what a peer gives is written only when all of it is proven.
+/// Follows the epochs up to a block without storing anything. State sync does this first, so that
+/// it writes a peer's blocks only after all of them are proven.
 #[derive(Debug)]
 pub struct EpochSurvey {
     follower: Follower,
-    /// Hashes of the blocks that begin epochs.
+    /// Hashes of the verified blocks that begin epochs.
     blocks: Vec<B256>,
 }
 
 impl EpochSurvey {
-    /// Begins at the genesis.
+    /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
         Self {
             follower: Follower::new(spec),
@@ -260,52 +293,54 @@ impl EpochSurvey {
         }
     }
 
-    /// Height of the last block that was followed.
+    /// Returns the height of the last block that was followed.
     pub fn height(&self) -> Height {
         self.follower.tip().head.height()
     }
 
-    /// Takes the next block that begins an epoch.
+    /// Verifies the next block that begins an epoch.
     ///
     /// # Errors
-    /// When the block does not follow.
+    /// If the block does not follow from those before it.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
         let block = self.follower.follow(raw)?;
         self.blocks.push(block.hash());
         Ok(())
     }
 
-    /// Takes the block whose state is served. Returns the epoch that proves it, and the hashes of the blocks that begin epochs up
-    /// to there.
+    /// Verifies the block whose state is served. Returns the newest epoch that proves it, and the
+    /// hashes of the blocks that began epochs up to there.
     ///
     /// # Errors
-    /// When the block does not follow.
+    /// If the block does not follow from those before it.
     pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), FollowFault> {
-        let (_, raw) = self.follower.end_at(raw)?;
-        let epoch = raw.epoch_under(&self.follower.tip().head.validators);
+        let (_, verified) = self.follower.end_at(raw)?;
+        let epoch = verified.epoch_under(&self.follower.tip().head.validators);
         Ok((epoch, self.blocks))
     }
 }
 
-/// Whether a block carries the record of an epoch, or was proven by one. Nodes that join follow the epochs by these blocks.
+/// Returns whether a block carries an epoch record, or was adopted by one. Joining nodes follow the
+/// epochs by these blocks.
 pub(crate) fn begins_epoch(header: &Header, proof: &BlockProof) -> bool {
     has_record(header) || proof.record().is_some()
 }
 
-/// Whether the header of a block commits to its transactions and requests.
+/// Returns whether a block's transactions and requests are those that its header commits to.
 pub(crate) fn has_body(block: &Block) -> bool {
     let header = &block.header;
     block.transactions_root() == header.transactions_root
         && header.requests_hash == Some(requests_hash(&block.requests))
 }
 
-/// Reads an adopted block without executing it: those who staged it did, and the record names them. The follower has
-/// compared its body with its header.
-struct Unexecuted<'a>(&'a ChainSpec);
+/// Lets a record be validated without executing the block that it adopts. The validators who staged
+/// the record executed that block, and the record names them. The [`Follower`] has already compared
+/// the block's body with its header.
+struct SkipExecution<'a>(&'a ChainSpec);
 
-impl CheckDraft for Unexecuted<'_> {}
+impl CheckDraft for SkipExecution<'_> {}
 
-impl ExecuteAdopted for Unexecuted<'_> {
+impl ExecuteAdopted for SkipExecution<'_> {
     type Executed = ();
     type Error = Infallible;
 
@@ -325,7 +360,7 @@ impl ExecuteAdopted for Unexecuted<'_> {
     }
 }
 
-/// Says that bytes are not a block.
+/// Converts the error from decoding a block into the fault that record validation reports.
 pub(crate) fn undecodable(error: BlockError) -> BlockFault {
     BlockFault::Undecodable {
         detail: error.to_string(),
@@ -333,15 +368,21 @@ pub(crate) fn undecodable(error: BlockError) -> BlockFault {
 }
 
 impl Tip {
-    /// Returns the tip at the parent of a block, if that is this tip or a later block that began no epoch.
-    fn below(&self, header: &Header) -> Option<Self> {
-        let parent = header.number.checked_sub(1)?;
-        if parent == self.head.header.number {
+    /// Returns the tip at the parent of `header`, assuming that no skipped block began an epoch.
+    /// Returns `None` if the parent is below this tip, or is another block at its height.
+    fn at_parent_of(&self, header: &Header) -> Option<Self> {
+        let parent_height = header.number.checked_sub(1)?;
+        if parent_height < self.head.header.number {
+            return None;
+        }
+        if parent_height == self.head.header.number {
             return (header.parent_hash == self.head.hash).then(|| self.clone());
         }
+
+        // The parent was skipped, so only its height and hash are known.
         let head = Head {
             header: Header {
-                number: parent,
+                number: parent_height,
                 ..Header::default()
             },
             hash: header.parent_hash,
@@ -352,17 +393,17 @@ impl Tip {
             last_builder: None,
             generation: self.head.generation,
         };
-        (parent > self.head.header.number).then(|| Self {
+        Some(Self {
             head: Arc::new(head),
             sets: Arc::clone(&self.sets),
         })
     }
 
-    /// Shows the chain up to this tip as the placing of records sees it.
+    /// Returns the view of the chain up to this tip against which records are validated.
     pub(super) fn view<'a>(
         &'a self,
         spec: &'a ChainSpec,
-        block_at: &'a dyn Fn(Height) -> Option<Hash>,
+        block_hash_at: &'a dyn Fn(Height) -> Option<Hash>,
     ) -> ChainView<'a> {
         let head = &self.head;
         ChainView {
@@ -373,7 +414,7 @@ impl Tip {
             validators: &head.validators,
             previous_validators: head.previous_validators.as_deref(),
             sets: &self.sets,
-            block_hash_at: block_at,
+            block_hash_at,
         }
     }
 }

@@ -1,6 +1,8 @@
-//! When a node begins to write the compact formats, which release 0.5 cannot read.
+//! Decides when a node starts to write the *compact formats*: compressed blocks, and an index of
+//! shortened transaction hashes. Release 0.5 cannot read them.
 //!
-//! The chain decides, not the node: one that joins, or is restored, stays readable for as long as the others do.
+//! The decision follows from the chain, not from the node's configuration. So a node that joins or
+//! is restored can be rolled back to release 0.5 for as long as the other nodes can.
 
 use std::sync::Arc;
 
@@ -9,34 +11,47 @@ use axolotl_storage::data_dir::note_compact;
 
 use super::{Inner, StorageError};
 
-/// Switches the block log and the state store to the compact formats, once the chain at the tip allows it.
-pub(super) fn follow_format(inner: &Inner) -> Result<(), StorageError> {
-    let store = inner.layers.store();
-    // State sync brings a new store.
-    if (inner.blocks.compresses() && store.has_short_index()) || !allows_compact(inner) {
+/// Switches the block log and the state store to the compact formats, if the chain at the tip
+/// allows that.
+pub(super) fn follow_format(shared: &Inner) -> Result<(), StorageError> {
+    // Check both formats each time, because state sync replaces the store.
+    let store = shared.layers.store();
+    let is_already_compact = shared.blocks.compresses() && store.has_short_index();
+    if is_already_compact || !allows_compact_formats(shared) {
         return Ok(());
     }
-    // First, since 0.5 would take the new formats for damage, and replace the state store.
-    inner.options.access.change(|| note_compact(&inner.dir))?;
-    inner.blocks.begin_compressing();
+
+    // Mark the data directory first, so that release 0.5 refuses to open it. That release would
+    // otherwise take the new formats for damage, and replace the state store.
+    shared.options.access.change(|| note_compact(&shared.dir))?;
+    shared.blocks.begin_compressing();
     store.begin_short_index();
     Ok(())
 }
 
-/// Returns whether no node of 0.5 can follow the chain. An unreadable state counts as no; the next block asks again.
-fn allows_compact(inner: &Inner) -> bool {
-    let by_record = || {
-        let head = Arc::clone(&inner.tip().head);
-        let record = Some(head.validators.record_hash());
-        let mut refused = inner.compact_refused_at.lock();
-        if *refused == record {
-            return false;
-        }
-        let schedule = params_schedule(&inner.spec, &inner.state_at(head.header.number));
-        let allows = schedule.map(|all| all.newest().short_signatures);
-        *refused = record.filter(|_| matches!(allows, Ok(false)));
-        allows.unwrap_or(false)
-    };
-    let genesis = inner.spec.genesis.axolotl();
-    genesis.compact_storage || genesis.short_signatures || (!inner.lacks_state() && by_record())
+/// Returns whether release 0.5 can no longer follow the chain, so that no node can go back to it.
+fn allows_compact_formats(shared: &Inner) -> bool {
+    let genesis = shared.spec.genesis.axolotl();
+    if genesis.compact_storage || genesis.short_signatures {
+        return true;
+    }
+    !shared.lacks_state() && has_record_enabled_short_signatures(shared)
+}
+
+/// Returns whether a parameter record up to the tip has enabled short signatures, which release 0.5
+/// does not know. If the state cannot be read, returns `false`, and the next call tries again.
+fn has_record_enabled_short_signatures(shared: &Inner) -> bool {
+    let tip = Arc::clone(&shared.tip().head);
+    let record_hash = tip.validators.record_hash();
+
+    // Only a new epoch record changes the parameters, so read the state once for each record.
+    let mut forbidding_record = shared.compact_refused_at.lock();
+    if *forbidding_record == Some(record_hash) {
+        return false;
+    }
+
+    let is_enabled = params_schedule(&shared.spec, &shared.state_at(tip.header.number))
+        .map(|schedule| schedule.newest().short_signatures);
+    *forbidding_record = matches!(is_enabled, Ok(false)).then_some(record_hash);
+    is_enabled.unwrap_or(false)
 }

@@ -1,4 +1,4 @@
-//! Blocks that come from a backup or another disk: verifying them, saying where they end, and applying them.
+//! Verifies blocks that come from a backup or another disk, and describes where they end.
 
 use std::sync::Arc;
 
@@ -14,26 +14,26 @@ use crate::{
     inner::receipts_of,
 };
 
-/// The end of a copy of the chain. Archives store it.
+/// Describes the last block of a backup or a disk, and the epoch after it. Archives store this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     /// Hash of the genesis document.
     pub genesis: Hash,
-    /// The branch that it is on.
+    /// The timelines that lead to the last block.
     pub timelines: Timelines,
     /// Height of the last block.
     pub height: Height,
-    /// Its hash.
+    /// Hash of the last block.
     pub hash: Hash,
-    /// Its time, seconds since 1970.
+    /// Time of the last block, in seconds since 1970.
     pub timestamp: u64,
     /// The epoch of the next block.
     pub epoch: Epoch,
     /// That epoch's validators.
     pub validators: Vec<Member>,
-    /// How many of them decide a block.
+    /// Number of validators that decide a block.
     pub quorum: usize,
-    /// How many of them a recovery without data loss needs.
+    /// Number of surviving validators that a recovery without data loss needs.
     pub fewest_survivors: usize,
     /// Generation of the newest authority.
     pub generation: u64,
@@ -42,7 +42,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns the part that is compared with other copies.
+    /// Returns this position as a frontier, for comparison with other copies of the chain.
     pub fn frontier(&self) -> Frontier {
         Frontier::new(self.epoch, self.height)
             .with_hash(self.hash)
@@ -53,9 +53,9 @@ impl Position {
 /// The blocks that a disk or snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Lowest height from which on it has every block.
+    /// The oldest block: every block from this height on is held.
     pub oldest_block: Height,
-    /// Where they end.
+    /// Where the blocks end.
     pub position: Position,
 }
 
@@ -63,7 +63,7 @@ impl Holdings {
     /// Returns which blocks a chain holds. Reads and verifies one block for each epoch.
     ///
     /// # Errors
-    /// When one of those is damaged.
+    /// If one of those blocks is damaged.
     pub fn of(chain: &Chain) -> Result<Self, ReplayError> {
         Ok(Self {
             oldest_block: chain.oldest_block(),
@@ -82,29 +82,26 @@ impl History {
         Self(Follower::new(spec))
     }
 
-    /// Follows the epochs up to a block.
+    /// Follows the epochs of a local chain from the genesis up to its block at `head`.
     pub(crate) fn up_to(chain: &Chain, head: Height) -> Result<Self, ReplayError> {
         let mut history = Self::new(chain.spec().clone());
         for height in chain.epochs().epoch_blocks_below(head.next())? {
-            history.follow(
-                &chain
-                    .inner
-                    .raw_block(height)?
-                    .ok_or(ReplayError::Missing(height))?,
-            )?;
+            let Some(epoch_block) = chain.inner.raw_block(height)? else {
+                return Err(ReplayError::Missing(height));
+            };
+            history.follow(&epoch_block)?;
         }
+
         if head > chain.origin().height() {
-            history.0.end_at(
-                &chain
-                    .inner
-                    .served_block(head)?
-                    .ok_or(ReplayError::Missing(head))?,
-            )?;
+            let Some(head_block) = chain.inner.served_block(head)? else {
+                return Err(ReplayError::Missing(head));
+            };
+            history.0.end_at(&head_block)?;
         }
         Ok(history)
     }
 
-    /// Height of the last block.
+    /// Returns the height of the last block.
     pub fn height(&self) -> Height {
         self.0.tip().head.height()
     }
@@ -114,43 +111,48 @@ impl History {
         self.0.timelines()
     }
 
-    /// Takes a later block. Blocks may be skipped, unless they begin an epoch.
+    /// Verifies a later block, and advances to it. Blocks may be skipped, unless they begin an
+    /// epoch.
     ///
     /// # Errors
-    /// When the validators did not finalise it there. Nothing has changed then.
+    /// If the block is not proven to be final on this chain. Nothing has changed then.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
-        // The certificate covers the transactions, and recovering their senders would be most of the work.
-
+        // Do not recover the senders. That would be most of the work, and the certificate already
+        // covers the transactions.
         let block = Block::decode_with(&raw.block, |encoded| {
-            let read = encoded
-                .iter()
-                .map(|tx| Transaction::from_stored(tx, Address::ZERO).map(Arc::new));
-            let placed = read
-                .enumerate()
-                .map(|(index, tx)| tx.map_err(|source| BlockError::Transaction { index, source }));
-            placed.collect()
+            let mut transactions = Vec::new();
+            for (index, bytes) in encoded.iter().enumerate() {
+                let tx = Transaction::from_stored(bytes, Address::ZERO)
+                    .map_err(|source| BlockError::Transaction { index, source })?;
+                transactions.push(Arc::new(tx));
+            }
+            Ok(transactions)
         })?;
+
         self.0.follow_decoded(raw, block).map(drop)
     }
 
-    /// As [`Self::follow`], and verifies the block's receipts.
+    /// Follows a block like [`Self::follow`], and also verifies its encoded receipts.
     ///
     /// # Errors
-    /// As [`Self::follow`], and when the receipts are not those of the block.
+    /// As [`Self::follow`], and if the receipts do not match the block.
     pub fn follow_with_receipts(
         &mut self,
         raw: &RawBlock,
         receipts: &[u8],
     ) -> Result<(), FollowFault> {
         let block = ancestry::decode(self.0.spec(), &raw.block, false)?;
+
+        // The receipts of a block without transactions may be stored as no bytes at all.
         let is_empty = block.transactions.is_empty() && receipts.is_empty();
         if !is_empty && receipts_of(&block, Some(&receipts.to_vec().into())).is_err() {
             return Err(FollowFault::OtherReceipts(Height(block.header.number)));
         }
+
         self.0.follow_decoded(raw, block).map(drop)
     }
 
-    /// Returns where the blocks end.
+    /// Returns where the verified blocks end.
     pub fn position(&self) -> Position {
         let head = &self.0.tip().head;
         let set = &head.validators;
@@ -173,13 +175,13 @@ impl History {
 /// Why stored blocks cannot be followed or applied.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// A block is not there.
+    /// A block is missing.
     #[error("block {0} is missing")]
     Missing(Height),
     /// The validators did not finalise a block.
     #[error(transparent)]
     Unproven(#[from] FollowFault),
-    /// A block does not apply.
+    /// A block cannot be applied to the chain.
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// The disk failed.

@@ -1,6 +1,8 @@
 //! Finds transactions by hash or address, and blocks by their logs.
 //!
-//! The index of transactions may hold only a prefix of each hash, so the block decides.
+//! The *position* of a transaction is the height of its block and its index there. The index of
+//! transactions may hold only a prefix of each hash, so a position that it returns must be checked
+//! against the block.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -15,18 +17,18 @@ use super::{BlockReader, Chain, StorageError};
 pub enum TransactionLookup {
     /// The transaction is in this block, at this index.
     Found(BlockReader, usize),
-    /// It may be in this block, which was pruned.
+    /// The transaction may be in this block, which was pruned.
     NotHeld(Height),
-    /// It is in no block that this node has indexed.
+    /// The transaction is in no block that this node has indexed.
     Unknown,
 }
 
 /// Transactions that an address sent or received, and the one that created it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressTransactions {
-    /// Lowest height from which on none is missing.
+    /// Lowest height from which no transaction is missing.
     pub complete_from: Height,
-    /// Height and index of each.
+    /// The block height and the index of each transaction.
     pub places: Vec<(Height, usize)>,
 }
 
@@ -37,14 +39,16 @@ pub struct ChainIndexes<'a> {
 }
 
 impl ChainIndexes<'_> {
-    /// Returns the heights and indexes at which a transaction may be, without reading a block. Other transactions may stand there.
+    /// Returns the positions at which a transaction may be, without reading a block. They may hold
+    /// other transactions whose hashes have the same prefix.
     ///
     /// # Errors
     /// When the store fails.
     pub fn possible_places(&self, hash: &B256) -> Result<Vec<(Height, usize)>, StorageError> {
-        let places = self.chain.inner.layers.possible_places(hash)?.into_iter();
+        let positions = self.chain.inner.layers.possible_places(hash)?;
         let head = self.chain.head().height();
-        Ok(places
+        Ok(positions
+            .into_iter()
             .map(|(height, index)| (Height(height), index as usize))
             .filter(|(height, _)| *height <= head)
             .collect())
@@ -55,19 +59,21 @@ impl ChainIndexes<'_> {
     /// # Errors
     /// When the store fails, or the transaction may be in a damaged block.
     pub fn transaction(&self, hash: &B256) -> Result<TransactionLookup, StorageError> {
-        // An unreadable block must not hide a transaction in another one.
-        let mut otherwise = Ok(TransactionLookup::Unknown);
+        // A pruned or damaged block must not hide a transaction that is in another block. So it is
+        // reported only after all positions have been tried.
+        let mut fallback_result = Ok(TransactionLookup::Unknown);
         for (height, index) in self.possible_places(hash)? {
             match self.transaction_at(hash, height, index) {
                 Ok(TransactionLookup::Unknown) => {}
                 found @ Ok(TransactionLookup::Found(..)) => return found,
                 Err(error) if error.is_fatal() => return Err(error),
-                undecided => otherwise = undecided,
+                inconclusive => fallback_result = inconclusive,
             }
         }
-        otherwise
+        fallback_result
     }
 
+    /// Checks whether the transaction at a position has this hash.
     fn transaction_at(
         &self,
         hash: &B256,
@@ -77,44 +83,55 @@ impl ChainIndexes<'_> {
         let Some(block) = BlockReader::new(self.chain, height)? else {
             return Ok(TransactionLookup::NotHeld(height));
         };
-        Ok(match block.transaction_hash(index)? == Some(*hash) {
-            true => TransactionLookup::Found(block, index),
-            false => TransactionLookup::Unknown,
-        })
+
+        if block.transaction_hash(index)? == Some(*hash) {
+            Ok(TransactionLookup::Found(block, index))
+        } else {
+            Ok(TransactionLookup::Unknown)
+        }
     }
 
-    /// Returns the transactions of an address within a range of heights and indexes, at most so many; `None` where this node
-    /// does not keep the index ([`StorageOptions::address_index`](super::StorageOptions)).
+    /// Returns up to `max_count` transactions of an address within a range of positions; `None` if
+    /// this node does not keep the [address index](super::StorageOptions::address_index).
     ///
     /// # Errors
     /// When the store fails.
     pub fn transactions_of(
         &self,
         address: &Address,
-        places: Range<(Height, usize)>,
+        range: Range<(Height, usize)>,
         order: Order,
-        most: usize,
+        max_count: usize,
     ) -> Result<Option<AddressTransactions>, StorageError> {
-        let stored = |(Height(height), index)| (height, u32::try_from(index).unwrap_or(u32::MAX));
-        // Blocks below the oldest one were dropped, though not their entries.
-        let oldest = self.chain.oldest_block();
-        let start = stored(places.start.max((oldest, 0)));
-        let end = stored(places.end.min((self.chain.head().height().next(), 0)));
+        let to_stored_position =
+            |(Height(height), index)| (height, u32::try_from(index).unwrap_or(u32::MAX));
+
+        // The index also has entries of pruned blocks, and of blocks that are not published yet.
+        let oldest_block = self.chain.oldest_block();
+        let above_head = self.chain.head().height().next();
+        let start = to_stored_position(range.start.max((oldest_block, 0)));
+        let end = to_stored_position(range.end.min((above_head, 0)));
+
         let layers = &self.chain.inner.layers;
-        let Some((from, places)) = layers.transactions_of(address, start..end, order, most)? else {
+        let Some((indexed_from, stored_positions)) =
+            layers.transactions_of(address, start..end, order, max_count)?
+        else {
             return Ok(None);
         };
-        let places = places.into_iter();
+
         Ok(Some(AddressTransactions {
-            complete_from: Height(from).max(oldest),
-            places: places
+            complete_from: Height(indexed_from).max(oldest_block),
+            places: stored_positions
+                .into_iter()
                 .map(|(height, index)| (Height(height), index as usize))
                 .collect(),
         }))
     }
 
-    /// Heights of a range whose blocks may hold logs that have one term at least of each group, ascending. All other blocks
-    /// of the range hold none. Without a group, these are the blocks with any logs.
+    /// Returns the heights in a range whose blocks may hold a matching log, in ascending order. The
+    /// other blocks of the range certainly hold none.
+    ///
+    /// A log matches if it has at least one term of each group. Without groups, every log matches.
     ///
     /// # Errors
     /// When the store fails.
@@ -123,40 +140,54 @@ impl ChainIndexes<'_> {
         groups: &[Vec<LogTerm>],
         heights: RangeInclusive<u64>,
     ) -> Result<Vec<Height>, StorageError> {
-        let any = [vec![LogTerm::any()]];
-        let groups = if groups.is_empty() { &any[..] } else { groups };
-        let mut common: Option<Vec<u64>> = None;
+        let any_log = [vec![LogTerm::any()]];
+        let groups = if groups.is_empty() {
+            &any_log[..]
+        } else {
+            groups
+        };
+
+        let mut intersection: Option<Vec<u64>> = None;
         for group in groups {
-            let mut found = Vec::new();
-            for term in group {
-                found.append(
-                    &mut self
-                        .chain
-                        .inner
-                        .layers
-                        .blocks_with_logs(*term, heights.clone())?,
-                );
+            let mut matching = self.heights_with_any_term(group, &heights)?;
+            if let Some(earlier_matches) = &intersection {
+                matching.retain(|height| earlier_matches.binary_search(height).is_ok());
             }
-            found.sort_unstable();
-            found.dedup();
-            if let Some(common) = &common {
-                found.retain(|height| common.binary_search(height).is_ok());
-            }
-            common = Some(found);
+            intersection = Some(matching);
         }
-        let mut found = common.unwrap_or_default();
-        // The index knows nothing of these, and a search must not pass over them silently.
+        let mut candidates = intersection.unwrap_or_default();
+
+        // The logs of blocks without receipts are not indexed. Include those blocks, so that the
+        // caller notices the gap instead of silently missing their logs.
         let searched = BlockRanges::of(Height(*heights.start()), Height(*heights.end()));
-        let unknown = self
+        let unindexed = self
             .chain
             .repairs()
             .without_receipts()
             .intersection(&searched);
-        if !unknown.is_empty() {
-            found.extend(unknown.iter().flatten());
-            found.sort_unstable();
-            found.dedup();
+        if !unindexed.is_empty() {
+            candidates.extend(unindexed.iter().flatten());
+            candidates.sort_unstable();
+            candidates.dedup();
         }
-        Ok(found.into_iter().map(Height).collect())
+
+        Ok(candidates.into_iter().map(Height).collect())
+    }
+
+    /// Returns the sorted heights in a range that the index lists for any of the terms.
+    fn heights_with_any_term(
+        &self,
+        terms: &[LogTerm],
+        heights: &RangeInclusive<u64>,
+    ) -> Result<Vec<u64>, StorageError> {
+        let layers = &self.chain.inner.layers;
+        let mut matching = Vec::new();
+        for term in terms {
+            matching.append(&mut layers.blocks_with_logs(*term, heights.clone())?);
+        }
+
+        matching.sort_unstable();
+        matching.dedup();
+        Ok(matching)
     }
 }

@@ -1,4 +1,5 @@
-//! The state that the chain and its parts share, and the steps on it: applying, logging, publishing and reading blocks.
+//! The state that the chain and its parts share, and the operations on it: applying, logging,
+//! publishing and reading blocks.
 
 use std::{
     collections::BTreeSet,
@@ -40,7 +41,7 @@ use super::{
     serve::Served,
 };
 
-/// Damaged blocks that are noted; a pass over the log finds the others.
+/// Limit on the damaged heights that are remembered. The scrub finds the others later.
 pub(super) const MAX_NOTED: usize = 1_024;
 
 /// The state behind every clone of a [`Chain`](crate::Chain). The crate's page lists the locks.
@@ -52,35 +53,42 @@ pub(super) struct Inner {
     pub(super) options: StorageOptions,
     pub(super) cores: Cores,
     pub(super) layers: Arc<Layers>,
-    /// Whether the store is empty: the state of a peer is awaited.
+    /// Whether the state store is empty, because the node waits for the state of a peer.
     pub(super) lacks_state: AtomicBool,
-    /// Whether the state has reached the end of the log, so that no store is kept aside any more.
+    /// Whether the state stores that were set aside for a rebuild or a migration are all deleted.
     pub(super) is_state_complete: AtomicBool,
     pub(super) blocks: Arc<BlockLog>,
+    /// Read-locked while a block is built or executed on the tip, and write-locked to move the tip.
     pub(super) tip_lock: RwLock<()>,
+    /// The last block that is applied.
     pub(super) tip: RwLock<Tip>,
+    /// The last block that is durable and visible.
     pub(super) head: watch::Sender<Arc<Head>>,
     pub(super) cache: Mutex<BlockCache>,
-    /// The parameters in the state of the block with this hash: they are asked for with every transaction.
+    /// A block hash, and the parameters in that block's state. Every transaction needs them.
     pub(super) params: Mutex<Option<(B256, ParamsSchedule)>>,
-    /// The epoch record under which the compact formats were found forbidden. Only another record can allow them.
+    /// Hash of the epoch record under which the compact formats were last found to be forbidden.
+    /// Only another record can allow them, so the state need not be read again until then.
     pub(super) compact_refused_at: Mutex<Option<axolotl_common::Hash>>,
-    /// Checkpoints that are served to nodes which copy the state.
+    /// The checkpoints that other nodes are copying by state sync.
     pub(super) served: Mutex<Served>,
-    /// Held while the lowest height with a block changes: by an adopted state, by older blocks, and by dropping some.
+    /// Held while the lowest height with a block changes: by state sync, backfill or pruning.
     pub(super) oldest_moves: Mutex<()>,
     pub(super) checkpointer: Mutex<Checkpointer>,
     pub(super) records: Mutex<RecordStore>,
     pub(super) staging: Mutex<Staging>,
-    /// Blocks that were found damaged and have not been repaired yet.
+    /// Heights of the blocks that were found damaged and have not been repaired yet.
     pub(super) damaged: watch::Sender<BTreeSet<Height>>,
-    /// The fatal error after which nothing may be written.
+    /// The first fatal error. Once it is set, nothing more may be written.
     pub(super) failed: OnceLock<Arc<FatalFault>>,
     pub(super) metrics: ChainMetrics,
     pub(super) genesis: Arc<StoredBlock>,
-    /// Height and scan start of the block log when it was opened.
-    pub(super) logged: (Height, u64),
-    /// See [`records::reached`](crate::records::reached).
+    /// Highest height in the block log when the chain was opened.
+    pub(super) logged_height_at_open: Height,
+    /// Position from which the block log was scanned when the chain was opened.
+    pub(super) log_scan_start_at_open: u64,
+    /// Epoch and height of the highest checkpoint that release 0.5 discarded because the block log
+    /// had lost its blocks. Both are zero if there was none.
     pub(super) reached: (Epoch, Height),
     /// When a damaged or lost block was last found.
     pub(super) damage_found: Mutex<Option<Instant>>,
@@ -91,12 +99,13 @@ impl Inner {
         self.lacks_state.load(Ordering::Acquire)
     }
 
-    /// Notes that the state is there.
+    /// Notes that the chain now has its state.
     pub(super) fn has_state(&self) {
         self.lacks_state.store(false, Ordering::Release);
     }
 
-    /// Runs an execution on the tip, which does not move meanwhile. Refuses if there is no state: the result would be wrong.
+    /// Runs an execution on the tip, and keeps the tip from moving meanwhile. Fails if the chain
+    /// has no state yet, because executing on the empty store would give a wrong result.
     pub(super) fn on_tip(
         &self,
         execute: impl FnOnce(&Head, &dyn FlatState) -> Result<ExecutedBlock, ExecutionError>,
@@ -104,7 +113,8 @@ impl Inner {
         if self.lacks_state() {
             return Err(StateError(StateUnavailable::Missing.to_string()).into());
         }
-        let _tip_stays = self.tip_lock.read();
+
+        let _tip_guard = self.tip_lock.read();
         let tip = self.tip().head;
         execute(&tip, &self.state_at(tip.header.number))
     }
@@ -124,13 +134,15 @@ impl Inner {
         }
     }
 
+    /// Returns the error of an earlier fatal failure, after which the disk must not be written.
     pub(super) fn check(&self) -> Result<(), StorageError> {
         match self.failed.get() {
-            Some(why) => Err(StorageError::Fatal(Arc::clone(why))),
+            Some(fault) => Err(StorageError::Fatal(Arc::clone(fault))),
             None => Ok(()),
         }
     }
 
+    /// Passes a result through. If it is a fatal error, all later writes fail with that error.
     pub(super) fn keep_failure<T>(
         &self,
         result: Result<T, StorageError>,
@@ -141,13 +153,15 @@ impl Inner {
         result
     }
 
+    /// Remembers an error if it is fatal, so that all later writes fail with it.
     pub(super) fn note_failure(&self, error: &StorageError) {
-        if let StorageError::Fatal(why) = error {
-            // The first reason is the one that counts.
-            let _ = self.failed.set(Arc::clone(why));
+        if let StorageError::Fatal(fault) = error {
+            // Keep only the first fault: later ones may be its consequences.
+            let _ = self.failed.set(Arc::clone(fault));
         }
     }
 
+    /// Executes a block on the tip. The caller must hold `tip_lock`.
     pub(super) fn execute(
         &self,
         block: Block,
@@ -173,24 +187,27 @@ impl Inner {
         executed: ExecutedBlock,
         proof: BlockProof,
     ) -> Result<(), StorageError> {
-        let _tip_moves = self.tip_lock.write();
+        let _tip_guard = self.tip_lock.write();
         let tip = self.tip().head;
         let header = &executed.block.header;
+        let not_on_tip = || StorageError::NotOnTip {
+            height: Height(header.number),
+            tip: tip.height(),
+        };
+
         if header.parent_hash != tip.hash || header.number != tip.header.number + 1 {
-            return Err(StorageError::NotOnTip {
-                height: Height(header.number),
-                tip: tip.height(),
-            });
+            return Err(not_on_tip());
         }
-        // Executed before the record took force: it stands under another epoch.
-        if let Some(due) = &tip.due
-            && executed.block.record().map(|signed| signed.record.number) != Some(due.record.number)
-        {
-            return Err(StorageError::NotOnTip {
-                height: Height(header.number),
-                tip: tip.height(),
-            });
+
+        // A recovery or forced record changes the epoch without changing the tip's hash. A block
+        // that lacks the record was executed before that, and belongs to the previous epoch.
+        if let Some(due_record) = &tip.due {
+            let carried_epoch = executed.block.record().map(|signed| signed.record.number);
+            if carried_epoch != Some(due_record.record.number) {
+                return Err(not_on_tip());
+            }
         }
+
         self.log(&executed, &proof)?;
         self.apply(executed, proof)
     }
@@ -205,25 +222,26 @@ impl Inner {
         self.log_block(&executed.block, &executed.bytes, proof, receipts)
     }
 
-    /// Writes a block to the log, with the senders of its transactions. `bytes` is the encoded block.
+    /// Writes a block to the log, with the senders of its transactions.
     pub(super) fn log_block(
         &self,
         block: &Block,
-        bytes: &[u8],
+        encoded_block: &[u8],
         proof: &BlockProof,
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         let senders: Vec<_> = block.transactions.iter().map(|tx| tx.sender()).collect();
         Ok(self.blocks.append(&NewBlock {
             height: Height(block.header.number),
-            block: bytes,
+            block: encoded_block,
             proof,
             receipts,
             senders: &senders,
         })?)
     }
 
-    /// Applies a block that is in the log, and puts the record into force that adopts it.
+    /// Makes a block that is already in the log the new tip. If its proof is a record that adopts
+    /// it, that record takes effect too. The caller must hold `tip_lock` for writing.
     pub(super) fn apply(
         &self,
         executed: ExecutedBlock,
@@ -238,10 +256,12 @@ impl Inner {
             reverse,
             ..
         } = executed;
+
         let begins_epoch = begins_epoch(&block.header, &proof);
-        let applied = (hash, &block, &receipts[..], begins_epoch);
-        self.layers.apply(applied, diff, reverse);
-        let next = tip.above(&self.spec, &block, hash, &proof);
+        self.layers
+            .apply((hash, &block, &receipts[..], begins_epoch), diff, reverse);
+
+        let new_tip = tip.above(&self.spec, &block, hash, &proof);
         self.cache.lock().insert(Arc::new(StoredBlock {
             block,
             hash,
@@ -249,7 +269,7 @@ impl Inner {
             proof: Some(proof),
             receipts_lost: false,
         }));
-        self.set_tip(next);
+        self.set_tip(new_tip);
         Ok(())
     }
 
@@ -257,16 +277,19 @@ impl Inner {
         *self.tip.write() = tip;
     }
 
+    /// Syncs the block log, makes the tip the head, and starts the work that a new head makes due.
     pub(super) fn publish(&self) -> Result<(), StorageError> {
+        // Read the tip before the sync, so that the sync covers every block that becomes visible.
         let tip = self.tip().head;
         self.blocks.sync()?;
         self.head.send_if_modified(|head| {
-            let newer = tip.place() > head.place();
-            if newer {
+            let is_newer = tip.place() > head.place();
+            if is_newer {
                 *head = tip;
             }
-            newer
+            is_newer
         });
+
         self.discard_replaced_state()?;
         follow_format(self)?;
         self.checkpoints().start_if_due()
@@ -277,39 +300,50 @@ impl Inner {
         self.checkpoints().write_now()
     }
 
-    /// Adds to the store between two checkpoints; readers see the result when this returns.
+    /// Writes to the state store outside of a checkpoint. Readers see the result when this returns.
     pub(super) fn write_store(
         &self,
         write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
     ) -> Result<(), StorageError> {
         let store = self.layers.store();
-        // The store has one writer at a time.
+
+        // The store allows one writer at a time, so a paced checkpoint would hold up this write.
         self.checkpointer.lock().hurry();
         at_low_priority(|| write(&store))??;
-        // A checkpoint under way takes its view afterwards, or has taken its place.
-        let _order = self.layers.order_views();
-        self.layers.refresh(store.base()?.1);
+
+        // With this lock, a concurrent checkpoint has either installed its view of the store
+        // already, or takes that view later, with this write in it.
+        let _view_order_guard = self.layers.order_views();
+        let (_, base) = store.base()?;
+        self.layers.refresh(base);
         Ok(())
     }
 
-    /// Deletes a store that was set aside, once its successor has reached every block of the log.
+    /// Deletes the state stores that were set aside, once the new store has reached every block
+    /// that was in the log.
     pub(super) fn discard_replaced_state(&self) -> Result<(), StorageError> {
-        let needed = self.logged.0.max(self.spec.origin().first_block());
-        let height = self.head.borrow().height();
-        if height < needed || self.is_state_complete.load(Ordering::Relaxed) {
+        let required_height = self
+            .logged_height_at_open
+            .max(self.spec.origin().first_block());
+        let head_height = self.head.borrow().height();
+        if head_height < required_height || self.is_state_complete.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let (access, store) = (self.options.access, self.dir.join(STATE_FILE));
-        access.change(|| Replaced::Legacy.discard(&store))?;
-        // If the log has lost its tail too, the unusable store is the only trace of those blocks until the chain continues.
-        if height > needed {
-            access.change(|| Replaced::Unusable.discard(&store))?;
+
+        let access = self.options.access;
+        let store_path = self.dir.join(STATE_FILE);
+        access.change(|| Replaced::Legacy.discard(&store_path))?;
+
+        // Keep an unusable store until the chain has continued. The log may have lost its tail too,
+        // and then that store is the only trace of the lost blocks.
+        if head_height > required_height {
+            access.change(|| Replaced::Unusable.discard(&store_path))?;
             self.is_state_complete.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Reads and decodes a block.
+    /// Reads a block from the log and decodes it, bypassing the cache.
     pub(super) fn stored(&self, height: Height) -> Result<Option<StoredBlock>, StorageError> {
         let Some(record) = self.blocks.read(height)? else {
             return Ok(None);
@@ -317,7 +351,7 @@ impl Inner {
         self.decoded(&record).map(Some)
     }
 
-    /// Decodes a whole record, and adds why its transactions failed.
+    /// Decodes a record of the block log, and adds the reasons for which its transactions failed.
     pub(super) fn decoded(&self, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
         let mut stored = decode(&self.spec, record)?;
         if failures::are_missing(&stored.receipts)
@@ -328,28 +362,35 @@ impl Inner {
         Ok(stored)
     }
 
+    /// Reads an encoded block, with the epoch records that took effect directly below it.
     pub(super) fn raw_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
         let Some(record) = self.blocks.read(height)? else {
             return Ok(None);
         };
+
         let proof = record.proof().map_err(|why| damaged(&record, why))?;
+        let parent_height = Height(height.0 - 1);
         Ok(Some(RawBlock {
             records: self
                 .records
                 .lock()
-                .at(Height(height.0 - 1), MAX_RECORDS_AHEAD_BYTES)?,
+                .at(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
             block: Bytes::copy_from_slice(record.block()),
             proof,
         }))
     }
 
-    /// Returns a block as it is served with its state: with the records above it, if there are any.
+    /// Reads the block whose state is served for state sync. If epoch records took effect directly
+    /// above the block, it comes with those instead of the ones below it.
     pub(super) fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
         let mut block = self.raw_block(height)?;
-        let above = self.records.lock().at(height, MAX_RECORDS_AHEAD_BYTES)?;
-        if let Some(block) = block.as_mut().filter(|_| !above.is_empty()) {
-            // The others come with the blocks that begin epochs.
-            block.records = above;
+        let records_above = self.records.lock().at(height, MAX_RECORDS_AHEAD_BYTES)?;
+
+        // The peer still gets the records below, along with the blocks that begin epochs.
+        if let Some(block) = &mut block
+            && !records_above.is_empty()
+        {
+            block.records = records_above;
         }
         Ok(block)
     }
@@ -358,33 +399,45 @@ impl Inner {
         *self.damage_found.lock() = Some(Instant::now());
     }
 
-    /// Notes the height of a damaged block that somebody came upon.
-    pub(super) fn note_damage<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
-        if let Err(StorageError::Damaged { height, .. }) = &read {
+    /// Passes the result of a read through. If it reports a damaged block, notes that for repair.
+    pub(super) fn note_damage<T>(
+        &self,
+        read_result: Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        if let Err(StorageError::Damaged { height, .. }) = &read_result {
             self.note_damage_found();
-            // A lower block always gets in: it may begin the epoch without which the noted ones cannot be repaired.
-            self.damaged.send_if_modified(|known| {
-                let is_new = known.insert(*height);
-                is_new && (known.len() <= MAX_NOTED || known.pop_last() != Some(*height))
+            self.damaged.send_if_modified(|damaged_heights| {
+                if !damaged_heights.insert(*height) {
+                    return false;
+                }
+                if damaged_heights.len() <= MAX_NOTED {
+                    return true;
+                }
+
+                // Evict the highest height, which may be the new one. A lower block may begin the
+                // epoch whose validators are needed to repair the blocks above it.
+                damaged_heights.pop_last() != Some(*height)
             });
         }
-        read
+        read_result
     }
 }
 
-/// Reads and checks the receipts that came with a block, if any did.
+/// Decodes the receipts that came with a block, if any did, and verifies them against the block.
 pub(super) fn receipts_of(
     block: &Block,
-    receipts: Option<&Bytes>,
+    encoded_receipts: Option<&Bytes>,
 ) -> Result<Option<Vec<Receipt>>, RepairFault> {
-    let Some(bytes) = receipts else {
+    let Some(encoded) = encoded_receipts else {
         return Ok(None);
     };
-    let receipts = decode_receipts(bytes).ok();
-    let receipts = receipts.filter(|receipts| are_receipts_of(block, receipts));
-    receipts.map(Some).ok_or(RepairFault::OtherReceipts)
+    match decode_receipts(encoded) {
+        Ok(receipts) if are_receipts_of(block, &receipts) => Ok(Some(receipts)),
+        _ => Err(RepairFault::OtherReceipts),
+    }
 }
 
+/// Returns the error for a record of the block log that could be read, but has invalid contents.
 pub(super) fn damaged(record: &BlockRecord, why: RecordFault) -> StorageError {
     StorageError::Damaged {
         height: record.height(),

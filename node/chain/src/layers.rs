@@ -1,12 +1,18 @@
 //! The state at the tip and at the blocks before it.
 //!
-//! From top to bottom: what the blocks since the last checkpoint changed (`active`), what a running
-//! checkpoint is writing (`frozen`), and the last checkpoint (`base`). The state at a block above `base`
-//! is the state at the tip seen through the reverse differences of the blocks in between, nearest
-//! to that block first. At a block below it, the store's history alone gives the state ([`Past`]).
+//! The state at the tip has three layers. From top to bottom:
 //!
-//! The lock is held for the lookup in memory only; the store below is read through an immutable
-//! view taken under it.
+//! 1. *Active*: the changes of the blocks since the last checkpoint was started.
+//! 2. *Frozen*: the changes that a running checkpoint is writing, if there is one.
+//! 3. *Base*: an immutable view of the last complete checkpoint in the state store.
+//!
+//! The *reverse diff* of a block holds the values that the block overwrote. To read the state at a
+//! block between the base and the tip, the reverse diffs of the blocks above it are searched first,
+//! lowest block first, and then the layers. Below the base, the store's own history gives the state
+//! ([`Past`]).
+//!
+//! The lock on the layers is held only for lookups in memory. A reader clones the base under the
+//! lock, and releases the lock before it reads the store.
 
 #[cfg(test)]
 mod tests;
@@ -30,393 +36,468 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::trie_cache::CachedBase;
 
-/// Most memory for the branches that blocks replaced, bytes: proofs of the last seconds of a busy chain, and of the last
-/// hours of a quiet one, need no computation.
-const OLD_BRANCHES_BYTES: usize = 8 << 20;
+/// Memory limit for the trie branches that recent blocks have replaced. They spare computing the
+/// tries for proofs of the last seconds of a busy chain, or of the last hours of a quiet one.
+const MAX_OLD_BRANCHES_BYTES: usize = 8 << 20;
 
-/// Branches of the tries before a block.
+/// The trie branches that one block changed, as they were before that block.
 #[derive(Debug)]
 struct OldBranches {
     branches: BTreeMap<BranchKey, Option<Arc<Branch>>>,
     bytes: usize,
 }
 
+impl OldBranches {
+    /// Moves the branches out of a block's reverse diff.
+    fn take_from(reverse_diff: &mut StateDiff) -> Self {
+        let only_branches = StateDiff {
+            branches: std::mem::take(&mut reverse_diff.branches),
+            ..StateDiff::default()
+        };
+        Self {
+            bytes: diff_bytes(&only_branches),
+            branches: only_branches.branches,
+        }
+    }
+}
+
+/// The three layers, and the recent history. One lock guards them all.
 #[derive(Debug)]
-struct Inner {
+struct LayerStack {
     tip: u64,
-    /// Blocks in `active`.
+    /// Number of blocks in the active layer.
     count: u64,
-    /// Gas that the blocks in `active` used, and those in `frozen`.
-    gas: (u64, u64),
+    /// Gas that the blocks in the active layer used.
+    active_gas: u64,
+    /// Gas that the blocks in the frozen layer used.
+    frozen_gas: u64,
     active: Pending,
     frozen: Option<Arc<Pending>>,
     stored: Arc<CachedBase>,
-    /// Reverse differences of the blocks above the checkpoint; the tip's is the last.
+    /// One reverse diff for each block above the base. The last is the tip's.
     history: VecDeque<Arc<Reverse>>,
-    /// Branches before the newest blocks; those before the tip are the last.
+    /// One entry for each of the newest blocks. The last is the tip's.
     branches: VecDeque<OldBranches>,
     branches_bytes: usize,
 }
 
-impl Inner {
+impl LayerStack {
     fn base(&self) -> &Arc<Base> {
         &self.stored.base
     }
 
-    /// Returns how many of the entries of the newest blocks are of blocks up to `height`; `None` when entries of blocks above
-    /// it are missing.
-    fn above<T>(&self, height: u64, newest: &VecDeque<T>) -> Option<usize> {
-        let above = usize::try_from(self.tip.checked_sub(height)?).ok()?;
-        newest.len().checked_sub(above)
+    /// Returns the index of the first entry above `height`, in a queue that has one entry per block
+    /// and ends at the tip. Returns `None` if the queue does not reach back far enough, or `height`
+    /// is above the tip.
+    fn first_index_above<T>(&self, height: u64, per_block: &VecDeque<T>) -> Option<usize> {
+        let blocks_above = usize::try_from(self.tip.checked_sub(height)?).ok()?;
+        per_block.len().checked_sub(blocks_above)
     }
 
-    /// Reverse differences of the blocks above `height`, nearest to it first.
-    fn reverse(
+    /// Returns the reverse diffs of the blocks above `height`, lowest block first.
+    fn reverse_diffs_above(
         &self,
         height: u64,
     ) -> Result<impl DoubleEndedIterator<Item = &StateDiff>, StateError> {
-        let skip = self.above(height, &self.history);
-        let skip = skip.ok_or_else(|| not_kept(height))?;
-        Ok(self.history.iter().skip(skip).map(|reverse| &reverse.diff))
+        let first = self
+            .first_index_above(height, &self.history)
+            .ok_or_else(|| not_retained(height))?;
+        Ok(self.history.iter().skip(first).map(|reverse| &reverse.diff))
     }
 
-    /// The changes above the last checkpoint, the newest first.
+    /// Returns the layers above the base, newest first.
     fn layers(&self) -> impl DoubleEndedIterator<Item = &Pending> {
         std::iter::once(&self.active).chain(self.frozen.as_deref())
     }
 
-    /// The state at a block below the last checkpoint; `None` for one that is not below it.
-    fn past(&self, height: u64) -> Result<Option<Past>, StateError> {
+    /// Returns the state at `height` from the store's history, or `None` if that height is not
+    /// below the base.
+    fn state_below_base(&self, height: u64) -> Result<Option<Past>, StateError> {
         if height >= self.base().height() {
             return Ok(None);
         }
         if height < self.base().oldest() {
-            return Err(not_kept(height));
+            return Err(not_retained(height));
         }
         Ok(Some(Past::new(Arc::clone(self.base()), height)))
     }
 }
 
-fn not_kept(height: u64) -> StateError {
+fn not_retained(height: u64) -> StateError {
     StateError(format!("the state at block {height} is no longer retained"))
 }
 
-/// A checkpoint, and what blocks between it and another one changed.
+/// A checkpoint, and the keys that each block between it and some other height changed.
 pub(super) type ChangedSince = (Arc<Base>, Vec<Changed>);
 
-/// Size of the changes since the last checkpoint.
+/// Size of the changes since the last checkpoint was started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
     pub(super) blocks: u64,
     pub(super) bytes: usize,
 }
 
-/// State and indexes over the store.
+/// The state and the indexes: the state store, and the changes in memory on top of it.
 #[derive(Debug)]
 pub(super) struct Layers {
-    /// Replaced when the state of another node was copied.
+    /// State sync replaces the store.
     store: RwLock<Arc<StateStore>>,
-    inner: RwLock<Inner>,
-    /// Held from taking a view of the store until it is the base, so that no older view takes the place of a newer one.
+    inner: RwLock<LayerStack>,
+    /// Held from taking a view of the store until that view is the base, so that an older view
+    /// never replaces a newer one.
     views: Mutex<()>,
     cache_bytes: usize,
 }
 
 impl Layers {
-    pub(super) fn new(store: impl Into<Arc<StateStore>>, base: Base, cache_bytes: usize) -> Self {
-        let inner = Inner {
+    pub(super) fn new(
+        store: impl Into<Arc<StateStore>>,
+        base: Base,
+        trie_cache_bytes: usize,
+    ) -> Self {
+        let stack = LayerStack {
             tip: base.height(),
             count: 0,
-            gas: (0, 0),
+            active_gas: 0,
+            frozen_gas: 0,
             active: Pending::default(),
             frozen: None,
-            stored: Arc::new(CachedBase::new(base, cache_bytes)),
+            stored: Arc::new(CachedBase::new(base, trie_cache_bytes)),
             history: VecDeque::new(),
             branches: VecDeque::new(),
             branches_bytes: 0,
         };
         Self {
             store: RwLock::new(store.into()),
-            inner: RwLock::new(inner),
+            inner: RwLock::new(stack),
             views: Mutex::default(),
-            cache_bytes,
+            cache_bytes: trie_cache_bytes,
         }
     }
 
-    /// Keeps others from replacing the view of the last checkpoint. Taken before the view is.
+    /// Keeps other threads from replacing the base. Take this lock before taking the view of the
+    /// store that is to become the base.
     pub(super) fn order_views(&self) -> MutexGuard<'_, ()> {
         self.views.lock()
     }
 
-    /// The store below.
     pub(super) fn store(&self) -> Arc<StateStore> {
         Arc::clone(&self.store.read())
     }
 
-    /// Replaces everything by the state in another store. No checkpoint may be under way.
+    /// Replaces the store and all layers by the state in another store. The caller must make sure
+    /// that no checkpoint is being written.
     pub(super) fn replace(&self, store: Arc<StateStore>, base: Base) {
-        let new = Self::new(store, base, self.cache_bytes);
-        let (store, inner) = (new.store.into_inner(), new.inner.into_inner());
-        let mut current = self.write();
-        let old = (
-            std::mem::replace(&mut *self.store.write(), store),
-            std::mem::replace(&mut *current, inner),
-        );
-        drop(current);
-        drop(old);
+        let new_layers = Self::new(store, base, self.cache_bytes);
+        let new_store = new_layers.store.into_inner();
+        let new_stack = new_layers.inner.into_inner();
+
+        let mut stack_guard = self.write();
+        let mut store_guard = self.store.write();
+        let old_store = std::mem::replace(&mut *store_guard, new_store);
+        let old_stack = std::mem::replace(&mut *stack_guard, new_stack);
+
+        // Release the locks first: freeing the old state may take long.
+        drop(store_guard);
+        drop(stack_guard);
+        drop(old_store);
+        drop(old_stack);
     }
 
-    /// Takes a view of the last checkpoint again: index entries or the genesis were added to it.
+    /// Replaces the base by a newer view of the same checkpoint, after index entries or the genesis
+    /// state were added to the store.
     pub(super) fn refresh(&self, base: Base) {
-        let mut inner = self.write();
-        if inner.base().height() != base.height() {
+        let mut stack = self.write();
+
+        // The view shows a checkpoint that was written meanwhile, whose writer will install it.
+        if stack.base().height() != base.height() {
             return;
         }
-        let stored = match inner.base().leaves() {
-            // The cache holds the empty state.
-            0 => CachedBase::new(base, self.cache_bytes),
-            _ => inner.stored.with_base(base),
+
+        // If the store was empty, it may hold the genesis state now, and the cache would be stale.
+        let new_base = if stack.base().leaves() == 0 {
+            CachedBase::new(base, self.cache_bytes)
+        } else {
+            stack.stored.with_base(base)
         };
-        let old = std::mem::replace(&mut inner.stored, Arc::new(stored));
-        drop(inner);
-        drop(old);
+        let old_base = std::mem::replace(&mut stack.stored, Arc::new(new_base));
+
+        // Release the lock first, so that readers do not wait while the old view is freed.
+        drop(stack);
+        drop(old_base);
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Inner> {
+    fn read(&self) -> RwLockReadGuard<'_, LayerStack> {
         self.inner.read()
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Inner> {
+    fn write(&self) -> RwLockWriteGuard<'_, LayerStack> {
         self.inner.write()
     }
 
-    /// Oldest height whose state is there.
+    /// Returns the lowest height whose state can be read.
     pub(super) fn oldest(&self) -> u64 {
         self.read().base().oldest()
     }
 
-    /// The state at the last checkpoint.
+    /// Returns the state at the last complete checkpoint.
     pub(super) fn base(&self) -> Arc<Base> {
         Arc::clone(self.read().base())
     }
 
-    /// The same, read through the cache.
+    /// Returns the state at the last complete checkpoint, read through the trie cache.
     pub(super) fn cached_base(&self) -> Arc<CachedBase> {
         Arc::clone(&self.read().stored)
     }
 
-    /// Returns the gas that the blocks above the last checkpoint used.
+    /// Returns the gas that the blocks above the last complete checkpoint used.
     pub(super) fn gas_above_base(&self) -> u64 {
-        let (active, frozen) = self.read().gas;
-        active.saturating_add(frozen)
+        let stack = self.read();
+        stack.active_gas.saturating_add(stack.frozen_gas)
     }
 
+    /// Returns the size of the active layer.
     pub(super) fn size(&self) -> Size {
-        let inner = self.read();
+        let stack = self.read();
         Size {
-            blocks: inner.count,
-            bytes: inner.active.bytes,
+            blocks: stack.count,
+            bytes: stack.active.bytes,
         }
     }
 
-    /// Applies the block above the tip; `reverse` reverts its difference. The last part of the block says whether it carries
-    /// the record of an epoch, or was adopted by one.
+    /// Adds the changes and index entries of the block above the tip to the active layer.
+    ///
+    /// `reverse_diff` undoes `diff`. `begins_epoch` says whether the block carries an epoch record,
+    /// or was adopted by one.
     pub(super) fn apply(
         &self,
         (hash, block, receipts, begins_epoch): (B256, &Block, &[Receipt], bool),
         diff: StateDiff,
-        mut reverse: StateDiff,
+        mut reverse_diff: StateDiff,
     ) {
+        // Prepare as much as possible before taking the lock, which blocks all readers.
         let header = &block.header;
-        let logs = LogTerm::of_receipts(receipts);
-        let branches = std::mem::take(&mut reverse.branches);
-        let old = StateDiff {
-            branches,
-            ..StateDiff::default()
-        };
-        let old = OldBranches {
-            bytes: diff_bytes(&old),
-            branches: old.branches,
-        };
+        let log_terms = LogTerm::of_receipts(receipts);
+        let old_branches = OldBranches::take_from(&mut reverse_diff);
         let reverse = Arc::new(Reverse {
             height: header.number,
             timestamp: header.timestamp,
-            diff: reverse,
+            diff: reverse_diff,
         });
-        let mut dropped = Vec::new();
-        let indexes_addresses = self.store().has_addresses();
-        let mut inner = self.write();
-        inner.tip += 1;
-        inner.count += 1;
-        inner.gas.0 = inner.gas.0.saturating_add(header.gas_used);
-        inner.active.add(diff);
-        inner.active.remember(Arc::clone(&reverse));
-        inner
-            .active
-            .index(hash, header.number, &block.transactions, &logs);
-        if indexes_addresses {
-            inner
-                .active
-                .index_addresses(header.number, &block.transactions);
+        let has_address_index = self.store().has_addresses();
+
+        let mut stack = self.write();
+        stack.tip += 1;
+        stack.count += 1;
+        stack.active_gas = stack.active_gas.saturating_add(header.gas_used);
+
+        let active = &mut stack.active;
+        active.add(diff);
+        active.remember(Arc::clone(&reverse));
+        active.index(hash, header.number, &block.transactions, &log_terms);
+        if has_address_index {
+            active.index_addresses(header.number, &block.transactions);
         }
         if begins_epoch {
-            inner.active.epochs.push(header.number);
+            active.epochs.push(header.number);
         }
-        inner.history.push_back(reverse);
-        inner.branches_bytes += old.bytes;
-        inner.branches.push_back(old);
-        while inner.branches_bytes > OLD_BRANCHES_BYTES && inner.branches.len() > 1 {
-            if let Some(old) = inner.branches.pop_front() {
-                inner.branches_bytes -= old.bytes;
-                dropped.push(old);
+
+        stack.history.push_back(reverse);
+        stack.branches_bytes += old_branches.bytes;
+        stack.branches.push_back(old_branches);
+
+        // The branches that the tip replaced always stay, even if they alone exceed the limit.
+        let mut evicted = Vec::new();
+        while stack.branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.branches.len() > 1 {
+            if let Some(oldest) = stack.branches.pop_front() {
+                stack.branches_bytes -= oldest.bytes;
+                evicted.push(oldest);
             }
         }
-        drop(inner);
-        drop(dropped);
+
+        // Release the lock first, so that readers do not wait while the evicted branches are freed.
+        drop(stack);
+        drop(evicted);
     }
 
-    /// Takes the changes that a checkpoint of the tip has to write. `None` when there are none, or
-    /// when a checkpoint is being written.
+    /// Turns the active layer into the frozen one, and returns it for a checkpoint to write.
+    /// Returns `None` if the active layer has no block, or a checkpoint is being written already.
     pub(super) fn freeze(&self) -> Option<Arc<Pending>> {
-        let mut inner = self.write();
-        if inner.frozen.is_some() || inner.count == 0 {
+        let mut stack = self.write();
+        if stack.frozen.is_some() || stack.count == 0 {
             return None;
         }
-        let frozen = Arc::new(std::mem::take(&mut inner.active));
-        inner.count = 0;
-        inner.gas = (0, inner.gas.0);
-        inner.frozen = Some(Arc::clone(&frozen));
+
+        let frozen = Arc::new(std::mem::take(&mut stack.active));
+        stack.count = 0;
+        stack.frozen_gas = stack.active_gas;
+        stack.active_gas = 0;
+        stack.frozen = Some(Arc::clone(&frozen));
         Some(frozen)
     }
 
-    /// Replaces the frozen changes by `base` after the checkpoint was written.
+    /// Drops the frozen layer after it was written, and makes the new checkpoint the base.
     pub(super) fn thaw(&self, base: Base) {
-        let height = base.height();
-        let (before, frozen) = {
-            let inner = self.read();
-            (Arc::clone(&inner.stored), inner.frozen.clone())
+        let checkpoint_height = base.height();
+        let (previous_base, frozen) = {
+            let stack = self.read();
+            (Arc::clone(&stack.stored), stack.frozen.clone())
         };
         let frozen = frozen.expect("a checkpoint is written of frozen changes");
-        let stored = Arc::new(before.followed_by(base, &frozen.diff));
-        let mut inner = self.write();
-        let above = inner.history.iter();
-        let written = above.take_while(|reverse| reverse.height <= height);
-        let written = written.count();
-        inner.gas.1 = 0;
-        let old = (
-            inner.frozen.take(),
-            inner.history.drain(..written).collect::<Vec<_>>(),
-            std::mem::replace(&mut inner.stored, stored),
-        );
-        drop(inner);
-        drop(old);
+
+        // Update the trie cache without holding the lock, because that visits every changed key.
+        let new_base = Arc::new(previous_base.followed_by(base, &frozen.diff));
+
+        let mut stack = self.write();
+        let written_blocks = stack
+            .history
+            .iter()
+            .take_while(|reverse| reverse.height <= checkpoint_height)
+            .count();
+        stack.frozen_gas = 0;
+        let old_frozen = stack.frozen.take();
+        let old_reverse_diffs: Vec<_> = stack.history.drain(..written_blocks).collect();
+        let old_base = std::mem::replace(&mut stack.stored, new_base);
+
+        // Release the lock first, so that readers do not wait while the old data is freed.
+        drop(stack);
+        drop(old_frozen);
+        drop(old_reverse_diffs);
+        drop(old_base);
     }
 
-    /// See [`Base::possible_places`].
+    /// Returns the positions at which a transaction may be. The layers in memory index whole
+    /// hashes, but the store may index only prefixes, and so return those of other transactions.
     pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
-        let inner = self.read();
-        if let Some(found) = inner
+        let stack = self.read();
+        if let Some(position) = stack
             .layers()
             .find_map(|layer| layer.transactions.get(hash))
         {
-            return Ok(vec![*found]);
+            return Ok(vec![*position]);
         }
-        let base = Arc::clone(inner.base());
-        drop(inner);
+
+        let base = Arc::clone(stack.base());
+        drop(stack);
         base.possible_places(hash)
     }
 
+    /// Returns the height of the block with this hash.
     pub(super) fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
-        let inner = self.read();
-        if let Some(found) = inner.layers().find_map(|layer| layer.blocks.get(hash)) {
-            return Ok(Some(*found));
+        let stack = self.read();
+        if let Some(height) = stack.layers().find_map(|layer| layer.blocks.get(hash)) {
+            return Ok(Some(*height));
         }
-        let base = Arc::clone(inner.base());
-        drop(inner);
+
+        let base = Arc::clone(stack.base());
+        drop(stack);
         base.block(hash)
     }
 
-    /// Heights of the blocks that begin epochs, ascending.
+    /// Returns the heights of the blocks that begin epochs, in ascending order.
     pub(super) fn epoch_blocks(&self) -> Result<Vec<u64>, StoreError> {
-        let inner = self.read();
-        let above = inner.layers().rev().flat_map(|layer| &layer.epochs);
-        let mut above: Vec<u64> = above.copied().collect();
-        let base = Arc::clone(inner.base());
-        drop(inner);
-        let mut found = base.epoch_blocks(0, usize::MAX)?;
-        found.append(&mut above);
-        Ok(found)
+        let stack = self.read();
+        let mut above_base: Vec<u64> = stack
+            .layers()
+            .rev()
+            .flat_map(|layer| &layer.epochs)
+            .copied()
+            .collect();
+        let base = Arc::clone(stack.base());
+        drop(stack);
+
+        let mut heights = base.epoch_blocks(0, usize::MAX)?;
+        heights.append(&mut above_base);
+        Ok(heights)
     }
 
-    /// Heights of a range whose blocks may hold such logs, ascending.
+    /// Returns the heights in a range whose blocks may hold a log with `term`, in ascending order.
     pub(super) fn blocks_with_logs(
         &self,
         term: LogTerm,
         heights: RangeInclusive<u64>,
     ) -> Result<Vec<u64>, StoreError> {
-        let inner = self.read();
-        let mut above: Vec<u64> = Vec::new();
-        for layer in inner.layers().rev() {
-            let found = layer.logs.get(&term).into_iter().flatten();
-            above.extend(found.filter(|height| heights.contains(*height)));
+        let stack = self.read();
+        let mut above_base: Vec<u64> = Vec::new();
+        for layer in stack.layers().rev() {
+            let in_layer = layer.logs.get(&term).into_iter().flatten();
+            above_base.extend(in_layer.filter(|height| heights.contains(*height)));
         }
-        let base = Arc::clone(inner.base());
-        drop(inner);
-        let mut found = Vec::new();
-        base.blocks_with_logs(term, heights, &mut |height| found.push(height))?;
-        found.append(&mut above);
-        Ok(found)
+        let base = Arc::clone(stack.base());
+        drop(stack);
+
+        let mut matching = Vec::new();
+        base.blocks_with_logs(term, heights, &mut |height| matching.push(height))?;
+        matching.append(&mut above_base);
+        Ok(matching)
     }
 
-    /// Returns the lowest height from which on the index by address is complete, and the places of an address's transactions
-    /// within a range, at most so many; `None` where the node keeps no such index.
+    /// Returns the lowest height from which the address index is complete, and the positions of up
+    /// to `max_count` transactions of an address within a range. Returns `None` if the node keeps
+    /// no address index.
     pub(super) fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPosition>,
+        range: Range<TxPosition>,
         order: Order,
-        most: usize,
+        max_count: usize,
     ) -> Result<Option<(u64, Vec<TxPosition>)>, StoreError> {
-        let inner = self.read();
-        let Some(from) = inner.base().addresses_from() else {
+        let stack = self.read();
+        let Some(indexed_from) = stack.base().addresses_from() else {
             return Ok(None);
         };
-        let above = inner.layers().rev();
-        let above = above.flat_map(|layer| layer.transactions_of(address, places.clone()));
-        let above = order.take(above, most);
-        let base = Arc::clone(inner.base());
-        drop(inner);
-        let stored = |most| base.transactions_of(address, places, order, most);
-        let mut found = match order {
-            Order::NewestFirst => [above.as_slice(), &stored(most - above.len())?].concat(),
-            Order::OldestFirst => [stored(most)?, above].concat(),
+
+        let all_above_base = stack
+            .layers()
+            .rev()
+            .flat_map(|layer| layer.transactions_of(address, range.clone()));
+        let above_base = order.take(all_above_base, max_count);
+        let base = Arc::clone(stack.base());
+        drop(stack);
+
+        let mut positions = match order {
+            Order::NewestFirst => {
+                let remaining = max_count - above_base.len();
+                let in_store = base.transactions_of(address, range, order, remaining)?;
+                [above_base.as_slice(), in_store.as_slice()].concat()
+            }
+            Order::OldestFirst => {
+                let in_store = base.transactions_of(address, range, order, max_count)?;
+                [in_store, above_base].concat()
+            }
         };
-        found.truncate(most);
-        Ok(Some((from, found)))
+        positions.truncate(max_count);
+        Ok(Some((indexed_from, positions)))
     }
 
-    /// Returns the last checkpoint and what the blocks between it and `height` changed, on whichever side of it that is;
-    /// `None` when that is more than `most` accounts and slots.
+    /// Returns the last checkpoint, and the keys that the blocks between it and `height` changed.
+    /// `height` may be above or below the checkpoint. Returns `None` if there are more than
+    /// `max_changes` changes of accounts and slots.
     pub(super) fn changed_since_checkpoint(
         &self,
         height: u64,
-        most: usize,
+        max_changes: usize,
     ) -> Result<Option<ChangedSince>, StateError> {
-        let inner = self.read();
-        let base = Arc::clone(inner.base());
-        let up_to = |reverse: &&Arc<Reverse>| reverse.height <= height;
-        let above = inner.history.iter().take_while(up_to);
-        let mut changes: Vec<Changed> = above.map(|reverse| Changed::of(reverse)).collect();
-        drop(inner);
-        let mut sum: usize = changes.iter().map(Changed::len).sum();
+        let stack = self.read();
+        let base = Arc::clone(stack.base());
+        let mut changes: Vec<Changed> = stack
+            .history
+            .iter()
+            .take_while(|reverse| reverse.height <= height)
+            .map(|reverse| Changed::of(reverse))
+            .collect();
+        drop(stack);
+
+        let mut change_count: usize = changes.iter().map(Changed::len).sum();
         if height < base.height() {
             base.changes(height + 1..=base.height(), &mut |changed| {
-                sum += 1 + changed.len();
+                // Count the block itself too, so that the limit also bounds a run of empty blocks.
+                change_count += 1 + changed.len();
                 changes.push(changed);
-                sum <= most
+                change_count <= max_changes
             })?;
         }
-        Ok((sum <= most).then_some((base, changes)))
+        Ok((change_count <= max_changes).then_some((base, changes)))
     }
 }
 
@@ -428,67 +509,77 @@ pub(super) struct StateAt {
 }
 
 impl StateAt {
-    /// Returns whether the tries of this state are there, and not only its leaves.
+    /// Returns whether the trie branches of this state are available, and not only its leaves.
     pub(super) fn has_branches(&self) -> bool {
-        let inner = self.layers.read();
-        inner.above(self.height, &inner.branches).is_some()
+        let stack = self.layers.read();
+        stack
+            .first_index_above(self.height, &stack.branches)
+            .is_some()
     }
 }
 
 impl FlatState for StateAt {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
-        let inner = self.layers.read();
-        if let Some(past) = inner.past(self.height)? {
-            drop(inner);
+        let stack = self.layers.read();
+        if let Some(past) = stack.state_below_base(self.height)? {
+            drop(stack);
             return past.account(key);
         }
-        for diff in inner.reverse(self.height)? {
+
+        // The first later block that changed the account has recorded its value at this height.
+        for diff in stack.reverse_diffs_above(self.height)? {
             if let Some(account) = diff.accounts.get(key) {
                 return Ok(*account);
             }
         }
-        for layer in inner.layers() {
+
+        // No later block changed the account, so it has the same value as at the tip.
+        for layer in stack.layers() {
             if let Some(account) = layer.diff.accounts.get(key) {
                 return Ok(*account);
             }
         }
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
         base.account(key)
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        let inner = self.layers.read();
-        if let Some(past) = inner.past(self.height)? {
-            drop(inner);
+        let stack = self.layers.read();
+        if let Some(past) = stack.state_below_base(self.height)? {
+            drop(stack);
             return past.storage(account, slot);
         }
-        let look = |diff: &StateDiff| diff.storage.get(account).and_then(|s| s.get(slot)).copied();
-        for diff in inner.reverse(self.height)? {
-            if let Some(value) = look(diff) {
+
+        let value_in = |diff: &StateDiff| diff.storage.get(account)?.get(slot).copied();
+        for diff in stack.reverse_diffs_above(self.height)? {
+            if let Some(value) = value_in(diff) {
                 return Ok(value);
             }
         }
-        for layer in inner.layers() {
-            if let Some(value) = look(&layer.diff) {
+        for layer in stack.layers() {
+            if let Some(value) = value_in(&layer.diff) {
                 return Ok(value);
             }
         }
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
         base.storage(account, slot)
     }
 
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError> {
-        // Code is never removed, so newer code does no harm.
-        let inner = self.layers.read();
-        for layer in inner.layers() {
+        // Code is looked up by its hash and never removed, so the tip's code serves every height.
+        let stack = self.layers.read();
+        for layer in stack.layers() {
             if let Some(code) = layer.diff.code.get(hash) {
                 return Ok(Some(code.clone()));
             }
         }
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
         base.code(hash)
     }
 
@@ -496,26 +587,31 @@ impl FlatState for StateAt {
         &self,
         lo: B256,
         hi: B256,
-        f: &mut dyn FnMut(B256, &Account),
+        visit: &mut dyn FnMut(B256, &Account),
     ) -> Result<(), StateError> {
         if lo > hi {
             return Ok(());
         }
-        let inner = self.layers.read();
-        if let Some(past) = inner.past(self.height)? {
-            drop(inner);
-            return past.accounts_from(lo, hi, f);
+
+        let stack = self.layers.read();
+        if let Some(past) = stack.state_below_base(self.height)? {
+            drop(stack);
+            return past.accounts_from(lo, hi, visit);
         }
+
+        // Apply the layers from the base up to the tip, then undo the blocks from the tip down to
+        // this height. Each step overwrites the entries of the steps before it.
         let mut changes = StateDiff::default();
-        for layer in inner.layers().rev() {
+        for layer in stack.layers().rev() {
             changes.accounts.extend(layer.diff.accounts.range(lo..=hi));
         }
-        for diff in inner.reverse(self.height)?.rev() {
+        for diff in stack.reverse_diffs_above(self.height)?.rev() {
             changes.accounts.extend(diff.accounts.range(lo..=hi));
         }
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
-        Overlay::new(&*base, &changes).accounts_from(lo, hi, f)
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
+        Overlay::new(&*base, &changes).accounts_from(lo, hi, visit)
     }
 
     fn storage_from(
@@ -523,51 +619,61 @@ impl FlatState for StateAt {
         account: &B256,
         lo: B256,
         hi: B256,
-        f: &mut dyn FnMut(B256, U256),
+        visit: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError> {
         if lo > hi {
             return Ok(());
         }
-        let inner = self.layers.read();
-        if let Some(past) = inner.past(self.height)? {
-            drop(inner);
-            return past.storage_from(account, lo, hi, f);
+
+        let stack = self.layers.read();
+        if let Some(past) = stack.state_below_base(self.height)? {
+            drop(stack);
+            return past.storage_from(account, lo, hi, visit);
         }
+
+        // Apply the layers from the base up to the tip, then undo the blocks from the tip down to
+        // this height. Each step overwrites the entries of the steps before it.
         let mut slots = BTreeMap::new();
-        let mut add = |diff: &StateDiff| {
+        let mut overwrite_with = |diff: &StateDiff| {
             if let Some(changed) = diff.storage.get(account) {
                 slots.extend(changed.range(lo..=hi));
             }
         };
-        for layer in inner.layers().rev() {
-            add(&layer.diff);
+        for layer in stack.layers().rev() {
+            overwrite_with(&layer.diff);
         }
-        inner.reverse(self.height)?.rev().for_each(&mut add);
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
+        for diff in stack.reverse_diffs_above(self.height)?.rev() {
+            overwrite_with(diff);
+        }
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
         let changes = StateDiff {
             storage: BTreeMap::from([(*account, slots)]),
             ..StateDiff::default()
         };
-        Overlay::new(&*base, &changes).storage_from(account, lo, hi, f)
+        Overlay::new(&*base, &changes).storage_from(account, lo, hi, visit)
     }
 
     fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
-        let inner = self.layers.read();
-        let skip = inner.above(self.height, &inner.branches);
-        let skip = skip.ok_or_else(|| not_kept(self.height))?;
-        for old in inner.branches.iter().skip(skip) {
+        let stack = self.layers.read();
+        let first = stack
+            .first_index_above(self.height, &stack.branches)
+            .ok_or_else(|| not_retained(self.height))?;
+
+        for old in stack.branches.iter().skip(first) {
             if let Some(branch) = old.branches.get(key) {
                 return Ok(branch.clone());
             }
         }
-        for layer in inner.layers() {
+        for layer in stack.layers() {
             if let Some(branch) = layer.diff.branches.get(key) {
                 return Ok(branch.clone());
             }
         }
-        let base = Arc::clone(&inner.stored);
-        drop(inner);
+
+        let base = Arc::clone(&stack.stored);
+        drop(stack);
         base.branch(key)
     }
 }

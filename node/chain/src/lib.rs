@@ -1,26 +1,47 @@
 //! The chain on disk and in memory, and its only writer.
 //!
-//! A decided block is executed, then [`Chain::append`] applies it and writes it to the block log, and
-//! [`Chain::publish`] syncs the log once and only then makes it visible: *durable before visible*.
-//! Between the two the chain has a *tip* above its *head*; sync appends a batch of blocks and
-//! publishes once.
+//! # Tip and head
 //!
-//! State at the tip is the last checkpoint with the blocks since then laid over it in memory. A
-//! checkpoint is written on a thread of its own, and holds only blocks that are durable. At open the
-//! blocks after it are executed again. The state of earlier blocks is kept by reverse differences, which
-//! each checkpoint writes to the store, as far back as the options say.
+//! A decided block is executed, and then [`Chain::append`] applies it and writes it to the block
+//! log. [`Chain::publish`] syncs the log, and only then makes the block visible. The *tip* is the
+//! last block that is applied, and the *head* is the last one that is durable and visible. A node
+//! that catches up appends a batch of blocks and publishes once, so the batch costs one disk sync.
 //!
-//! A damaged block after the checkpoint ends the replay: the head stands before it, the block log
-//! says how high it reaches ([`Chain::logged_height`]), and the node fetches what is missing from its
-//! peers, resumes the replay, and must not vote until it stands at that height again. A damaged block before the
-//! checkpoint is noticed when it is read, at the latest by the next [`Scrub`], and replaced by [`Repairs::repair`]. A checkpoint above
-//! the log is kept, and the lost blocks count as damaged.
+//! # State
 //!
-//! A node that is far behind takes over the state of its peers ([`StateCopy`]), and then fetches the blocks below
-//! ([`Backfill`]). So it need not have a state before: see [`Chain::lacks_state`]. The same state in a file is a back-up:
-//! [`SnapshotFiles::export`].
+//! The state at the tip is the last *checkpoint* in the state store, plus the *overlay*: the
+//! changes of the blocks since then, in memory. A checkpoint is written on its own thread, and
+//! includes only durable blocks. Opening the chain *replays* the blocks above the checkpoint, which
+//! means that it executes them again.
 //!
-//! [`Chain`] builds, executes, appends, publishes and reads blocks. Every other responsibility has a part that borrows the chain:
+//! The state of earlier blocks is kept as *reverse diffs*, which hold the values that a block
+//! overwrote. Each checkpoint writes them to the store, as far back as the options say.
+//!
+//! # Damage
+//!
+//! A damaged block above the checkpoint stops the replay, and the head stays below that block.
+//! [`Chain::logged_height`] says how high the block log reaches. The node fetches the missing
+//! blocks from its peers and resumes the replay. It must not vote until it is at that height again.
+//!
+//! A damaged block below the checkpoint is noticed when it is read, at the latest by the next
+//! [`Scrub`], and is replaced by [`Repairs::repair`]. If the log ends below the checkpoint, the
+//! checkpoint is kept and the lost blocks count as damaged.
+//!
+//! # State sync
+//!
+//! A node that is far behind copies the state of its peers ([`StateCopy`]), and then fetches the
+//! blocks below ([`Backfill`]). Until then it may have no state at all: see [`Chain::lacks_state`].
+//! The same data in a file is a backup: see [`SnapshotFiles::export`].
+//!
+//! # Epochs
+//!
+//! A planned epoch record is part of a block. Recovery and forced records take effect between two
+//! blocks, and so have a store of their own: see [`RecoveryRecords`].
+//!
+//! # Parts
+//!
+//! [`Chain`] builds, executes, appends, publishes and reads blocks. Every other responsibility has
+//! a part that borrows the chain:
 //!
 //! | part | accessor | responsibility |
 //! |---|---|---|
@@ -33,19 +54,20 @@
 //! | [`SnapshotFiles`] | `snapshots()` | exports and imports snapshot files |
 //! | [`StateSync`] | `state_sync()` | adopts the state that was copied from a peer |
 //!
-//! Single operations take the chain as an argument: [`serve_snapshot`], [`prune_blocks`], [`prune_bytes`], [`dump_state`],
-//! [`rewind_chain`], [`BlockReader::new`], [`AccountProof::new`], [`Holdings::of`] and [`Replacement::read`].
+//! Single operations take the chain as an argument: [`serve_snapshot`], [`prune_blocks`],
+//! [`prune_bytes`], [`dump_state`], [`rewind_chain`], [`BlockReader::new`], [`AccountProof::new`],
+//! [`Holdings::of`] and [`Replacement::read`].
+//!
+//! # Locks
 //!
 //! | lock | guards | held |
 //! |---|---|---|
-//! | `oldest_moves` | the lowest height with a block; taken first | while older blocks are added, dropped or repaired, or a state is adopted |
-//! | `tip_lock` | the tip does not move | read: while a block is built or executed; write: by append |
-//! | `layers` | state over the checkpoint | for lookups, and for laying a block over it |
-//! | `tip`, `cache` | the tip; the cache of blocks | for a copy |
-//! | `records`, `staging` | recovery records and drafts, in memory and on disk | for reading or writing a file |
-//!
-//! Epochs that begin with a planned record follow from the blocks. Recovery and forced records stand
-//! between blocks and are kept in a store of their own: see [`RecoveryRecords`].
+//! | `oldest_block_lock` | the lowest height with a block; taken first | while older blocks are added, pruned or repaired, or a state is adopted |
+//! | `checkpointer` | the checkpoint thread and its schedule; taken before `tip_lock` | to start a checkpoint, or to wait for one |
+//! | `tip_lock` | keeps the tip from moving | read: while a block is built or executed; write: to move the tip |
+//! | `layers` | the overlay | for lookups, and to add a block's changes |
+//! | `tip`, `block_cache` | the tip; the decoded blocks | to clone or replace a value |
+//! | `record_store`, `draft_store` | recovery records and drafts, in memory and on disk | to read or write a file |
 
 mod ancestry;
 mod apply;

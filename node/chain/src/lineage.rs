@@ -1,7 +1,7 @@
-//! Blocks above a known one, followed by the hashes of their parents alone.
+//! Checks by parent hashes alone that a block descends from a trusted block.
 //!
-//! The blocks that begin epochs prove who may sign a block, but not that it stands above another one. Who names a block that
-//! is known to be of the chain wants to know just that.
+//! The blocks that begin epochs prove which validators may sign a block, but not that the block
+//! descends from any particular one. An operator who names a trusted block asks for that guarantee.
 
 use std::str::FromStr;
 
@@ -9,12 +9,12 @@ use alloy_primitives::B256;
 use axolotl_common::Height;
 use axolotl_ledger::read_header;
 
-/// A block that an operator knows to be of the chain.
+/// A block that an operator knows to belong to the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrustedBlock {
-    /// Its height.
+    /// Height of the block.
     pub height: Height,
-    /// Its hash.
+    /// Hash of the block.
     pub hash: B256,
 }
 
@@ -22,21 +22,22 @@ impl FromStr for TrustedBlock {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "expected height:hash of a block, such as 1200:0x5f…";
-        let (height, hash) = text.split_once(':').ok_or(expected)?;
-        let height = height.parse::<u64>().map_err(|_| expected)?;
-        let hash = hash.parse::<B256>().map_err(|_| expected)?;
-        match height {
-            0 => Err("expected a block above the genesis, which GENESIS_HASH names"),
-            height => Ok(Self {
-                height: Height(height),
-                hash,
-            }),
+        let usage = "expected height:hash of a block, such as 1200:0x5f…";
+        let (height, hash) = text.split_once(':').ok_or(usage)?;
+        let height = height.parse::<u64>().map_err(|_| usage)?;
+        let hash = hash.parse::<B256>().map_err(|_| usage)?;
+
+        if height == 0 {
+            return Err("expected a block above the genesis, which GENESIS_HASH names");
         }
+        Ok(Self {
+            height: Height(height),
+            hash,
+        })
     }
 }
 
-/// The end of an unbroken row of blocks above a known one.
+/// The last block of an unbroken line of descendants of a trusted block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lineage {
     height: Height,
@@ -44,29 +45,31 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// Begins at a known block.
+    /// Starts at a trusted block.
     pub fn new(height: Height, hash: B256) -> Self {
         Self { height, hash }
     }
 
-    /// Height of the last block.
+    /// Returns the height of the last block.
     pub fn height(&self) -> Height {
         self.height
     }
 
-    /// Takes the encoded block above the last one. Returns `false`, and changes nothing, when it is another block.
+    /// Advances to an encoded block if it is a child of the last block. Otherwise returns `false`,
+    /// and changes nothing.
     pub fn follow(&mut self, block: &[u8]) -> bool {
         let Ok(header) = read_header(block) else {
             return false;
         };
-        let follows = header.number == self.height.next().0 && header.parent_hash == self.hash;
-        if follows {
+
+        let is_child = header.number == self.height.next().0 && header.parent_hash == self.hash;
+        if is_child {
             *self = Self::new(self.height.next(), header.hash_slow());
         }
-        follows
+        is_child
     }
 
-    /// Returns whether an encoded block is the last one.
+    /// Returns whether an encoded block is the last block.
     pub fn ends_with(&self, block: &[u8]) -> bool {
         read_header(block).is_ok_and(|header| header.hash_slow() == self.hash)
     }
@@ -77,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trusted_block_has_height_and_hash() {
+    fn a_trusted_block_parses_only_as_a_nonzero_height_and_a_full_hash() {
         let hash = "5f".repeat(32);
         let expected = TrustedBlock {
             height: Height(1_200),

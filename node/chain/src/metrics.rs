@@ -8,7 +8,7 @@ use std::time::Duration;
 use axolotl_metrics::{CALL_BUCKETS, Catalog};
 use prometheus_client::metrics::histogram::Histogram;
 
-/// Durations that the chain measures; clones share them.
+/// The durations that the chain measures. Clones record into the same histograms.
 #[derive(Clone, Debug)]
 pub struct ChainMetrics {
     checkpoints: Histogram,
@@ -23,8 +23,8 @@ impl Default for ChainMetrics {
 }
 
 impl ChainMetrics {
-    pub(super) fn checkpointed(&self, took: Duration) {
-        self.checkpoints.observe(took.as_secs_f64());
+    pub(super) fn checkpointed(&self, duration: Duration) {
+        self.checkpoints.observe(duration.as_secs_f64());
     }
 
     /// Declares and registers the metrics.

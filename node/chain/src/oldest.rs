@@ -1,8 +1,8 @@
-//! Settles which block is the oldest one, after the block log had to count its blocks again.
+//! Determines the oldest block that the node holds, when the block log has lost that information.
 //!
-//! The log knows which records it has, but a block is held only if the state store has indexed it
-//! too: otherwise nobody finds its transactions. A node has such records from before a state sync,
-//! and from a backfill that was interrupted.
+//! The log knows which blocks it contains. But a block counts as held only if the state store has
+//! indexed it too, because its transactions cannot be found otherwise. Blocks that are not indexed
+//! remain from before a state sync, and from an interrupted backfill.
 
 use std::ops::Range;
 
@@ -13,19 +13,19 @@ use axolotl_storage::block_log::{BlockLog, BlockLogError};
 use crate::{StorageError, layers::Layers};
 
 /// Raises the log's oldest block to the lowest one that the state at `checkpoint` has indexed, and
-/// stores it.
+/// stores that height.
 pub(super) fn settle(
-    blocks: &BlockLog,
+    block_log: &BlockLog,
     layers: &Layers,
     checkpoint: Height,
 ) -> Result<(), StorageError> {
     // Blocks are indexed from the checkpoint downwards without gaps, so a binary search finds the
-    // lowest. The first probe is the usual answer. Damaged blocks stay claimed, so that they are
-    // repaired.
-    let mut undecided = blocks.oldest().0..checkpoint.0;
+    // lowest. The log's own oldest block is probed first, because it is the usual answer. Damaged
+    // blocks count as held, so that they are repaired.
+    let mut undecided = block_log.oldest().0..checkpoint.0;
     let mut probe = undecided.start;
     while !undecided.is_empty() {
-        match first_readable(blocks, probe..undecided.end)? {
+        match first_readable_block(block_log, probe..undecided.end)? {
             Some((height, hash)) if layers.block(&hash)? != Some(height) => {
                 undecided.start = height + 1;
             }
@@ -39,18 +39,18 @@ pub(super) fn settle(
         %oldest,
         "took the oldest block from the indexes: `blocks/oldest` was lost, damaged, or written by an earlier release"
     );
-    Ok(blocks.set_oldest(oldest)?)
+    Ok(block_log.set_oldest(oldest)?)
 }
 
 /// Returns the height and hash of the lowest undamaged block in a range.
-fn first_readable(
-    blocks: &BlockLog,
+fn first_readable_block(
+    block_log: &BlockLog,
     heights: Range<u64>,
 ) -> Result<Option<(u64, B256)>, StorageError> {
     for height in heights {
-        let record = match blocks.read(Height(height)) {
+        let record = match block_log.read(Height(height)) {
             Err(BlockLogError::Damaged { .. }) => None,
-            read => read?,
+            result => result?,
         };
         if let Some(hash) = record.and_then(|record| record.proof().ok()?.block()) {
             return Ok(Some((height, B256::from(hash.0))));

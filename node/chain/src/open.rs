@@ -1,4 +1,8 @@
-//! Opening a chain: checkpoint, block log, replay.
+//! Opens a chain: loads the last checkpoint, opens the block log, and replays the blocks above the
+//! checkpoint.
+//!
+//! The state store can be derived from the genesis and the block log. So a store that is unusable,
+//! or of a legacy format, is set aside and rebuilt.
 
 use std::{
     collections::BTreeSet,
@@ -42,16 +46,17 @@ use super::{
     records::{RecordStore, Staging, reached},
 };
 
-/// Why opening ended.
-enum Failure {
+/// Why an attempt to open the chain failed.
+enum OpenFailure {
     /// The state store is unusable, but can be rebuilt from the block log.
     Rebuild(Unusable),
+    /// Rebuilding the state store would not help.
     Final(StorageError),
 }
 
-impl Failure {
-    /// Returns the error where the store was built again already.
-    fn last(self) -> StorageError {
+impl OpenFailure {
+    /// Returns the error to report if the store is new already, so that a rebuild is pointless.
+    fn after_rebuild(self) -> StorageError {
         match self {
             Self::Final(error) => error,
             Self::Rebuild(why) => StorageError::fatal(FatalFault::Rebuilt(why)),
@@ -59,13 +64,13 @@ impl Failure {
     }
 }
 
-impl From<StorageError> for Failure {
+impl From<StorageError> for OpenFailure {
     fn from(error: StorageError) -> Self {
         Self::Final(error)
     }
 }
 
-impl From<StoreError> for Failure {
+impl From<StoreError> for OpenFailure {
     fn from(error: StoreError) -> Self {
         if error.is_damage() {
             Self::Rebuild(Unusable::Damaged(error))
@@ -75,64 +80,79 @@ impl From<StoreError> for Failure {
     }
 }
 
-/// The state store in the data directory.
+/// File name of the state store in the data directory.
 pub(super) const STATE_FILE: &str = "state.redb";
-/// Name of a store that read-only access builds. No such file exists.
-const OVERLAY_ONLY: &str = "state.overlay";
+/// File name under which a read-only chain rebuilds its store. No such file is ever created.
+const READ_ONLY_REBUILD_FILE: &str = "state.overlay";
 
+/// Opens or creates the chain in `dir`. Rebuilds the state store if that is necessary.
 pub(super) fn open(
     dir: &Path,
     spec: Arc<ChainSpec>,
     genesis: &GenesisState,
     mut options: StorageOptions,
-    progress: &mut dyn FnMut(Replay),
+    on_progress: &mut dyn FnMut(Replay),
 ) -> Result<Inner, StorageError> {
     options.access.create_dir(dir)?;
-    let mut path = finish_adoption(dir, &options)?;
-    if is_legacy(&path)? {
+    let mut store_path = finish_adoption(dir, &options)?;
+
+    if is_legacy(&store_path)? {
         tracing::info!("migrating the state store by replaying the block log");
-        path = vacate(path, Replaced::Legacy, options.access)?;
+        store_path = set_store_aside(store_path, Replaced::Legacy, options.access)?;
     }
-    if Replaced::Legacy.path(&path).exists() {
-        // No state sync: the peers are migrating too.
+
+    // During a migration, do not wait for state sync: the peers are migrating too.
+    if Replaced::Legacy.path(&store_path).exists() {
         options.awaits_state_from = None;
     }
-    let inner = match try_open(dir, &path, &spec, genesis, options, progress) {
-        Ok(inner) => inner,
-        Err(Failure::Final(error)) => return Err(error),
-        Err(Failure::Rebuild(why)) => {
-            let kept = Replaced::Unusable.path(&path);
-            tracing::warn!(reason = %why, kept_until_rebuilt = %kept.display(), "the state store is unusable; rebuilding it");
-            let path = vacate(path, Replaced::Unusable, options.access)?;
-            try_open(dir, &path, &spec, genesis, options, progress).map_err(Failure::last)?
+
+    let shared = match try_open(dir, &store_path, &spec, genesis, options, on_progress) {
+        Ok(shared) => shared,
+        Err(OpenFailure::Final(error)) => return Err(error),
+        Err(OpenFailure::Rebuild(why)) => {
+            let old_store_path = Replaced::Unusable.path(&store_path);
+            tracing::warn!(
+                reason = %why, kept_until_rebuilt = %old_store_path.display(),
+                "the state store is unusable; rebuilding it"
+            );
+            let new_store_path = set_store_aside(store_path, Replaced::Unusable, options.access)?;
+            try_open(dir, &new_store_path, &spec, genesis, options, on_progress)
+                .map_err(OpenFailure::after_rebuild)?
         }
     };
-    inner.discard_replaced_state()?;
-    Ok(inner)
+
+    shared.discard_replaced_state()?;
+    Ok(shared)
 }
 
-/// Sets a store aside, and returns the path for its successor.
-fn vacate(store: PathBuf, why: Replaced, access: Access) -> Result<PathBuf, StorageError> {
+/// Sets a state store aside, and returns the path for the new one. With read-only access the old
+/// store stays where it is, and the new one gets another path.
+fn set_store_aside(
+    store_path: PathBuf,
+    reason: Replaced,
+    access: Access,
+) -> Result<PathBuf, StorageError> {
     match access {
-        Access::ReadWrite => Ok(why.set_aside(&store).map(|()| store)?),
-        Access::ReadOnly => Ok(store.with_file_name(OVERLAY_ONLY)),
+        Access::ReadWrite => {
+            reason.set_aside(&store_path)?;
+            Ok(store_path)
+        }
+        Access::ReadOnly => Ok(store_path.with_file_name(READ_ONLY_REBUILD_FILE)),
     }
 }
 
-/// Opens an inspected chain again, with a state that is rebuilt from the genesis.
-pub(super) fn rebuilt(inner: &Inner, genesis: &GenesisState) -> Result<Inner, StorageError> {
-    let Inner {
-        dir, spec, options, ..
-    } = inner;
+/// Opens a read-only chain a second time, with a state that is rebuilt from the genesis.
+pub(super) fn rebuilt(shared: &Inner, genesis: &GenesisState) -> Result<Inner, StorageError> {
+    let store_path = shared.dir.join(READ_ONLY_REBUILD_FILE);
     try_open(
-        dir,
-        &dir.join(OVERLAY_ONLY),
-        spec,
+        &shared.dir,
+        &store_path,
+        &shared.spec,
         genesis,
-        *options,
+        shared.options,
         &mut |_| {},
     )
-    .map_err(Failure::last)
+    .map_err(OpenFailure::after_rebuild)
 }
 
 pub(super) fn open_store(path: &Path, options: &StorageOptions) -> Result<StateStore, StoreError> {
@@ -144,101 +164,115 @@ pub(super) fn open_store(path: &Path, options: &StorageOptions) -> Result<StateS
     )
 }
 
+/// Makes one attempt to open the chain with the state store at `store_path`.
 fn try_open(
     dir: &Path,
-    path: &Path,
+    store_path: &Path,
     spec: &Arc<ChainSpec>,
     genesis: &GenesisState,
     options: StorageOptions,
-    progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, Failure> {
-    let store = open_store(path, &options)?
+    on_progress: &mut dyn FnMut(Replay),
+) -> Result<Inner, OpenFailure> {
+    let store = open_store(store_path, &options)?
         .with_origin(spec.origin())
         .with_addresses(options.address_index)?;
-    let damage = store.found_damage();
-    let opened = open_over(store, dir, spec, genesis, options, progress);
-    // Whatever failed after damage was found failed for that reason.
-    opened.map_err(|failure| match damage.get() {
-        Some(damage) => Failure::Rebuild(Unusable::DamagedBlock(*damage)),
+    let store_damage = store.found_damage();
+
+    // Damage in the store can surface as any error, such as a failed replay. So if the store has
+    // found damage, treat that as the cause of the failure.
+    let result = open_with_store(store, dir, spec, genesis, options, on_progress);
+    result.map_err(|failure| match store_damage.get() {
+        Some(damage) => OpenFailure::Rebuild(Unusable::DamagedBlock(*damage)),
         None => failure,
     })
 }
 
-fn open_over(
+/// Checks the store's checkpoint, opens the block log, and replays the blocks above the checkpoint.
+fn open_with_store(
     store: StateStore,
     dir: &Path,
     spec: &Arc<ChainSpec>,
     genesis: &GenesisState,
     options: StorageOptions,
-    progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, Failure> {
-    let (stored, base) = store.base()?;
-    let is_new = stored.is_none();
-    // The document may have been another one.
-    if is_new && store.copy_progress()?.is_some() {
-        return Err(Failure::Rebuild(Unusable::Unfinished));
+    on_progress: &mut dyn FnMut(Replay),
+) -> Result<Inner, OpenFailure> {
+    let (stored_checkpoint, base) = store.base()?;
+    let is_new_store = stored_checkpoint.is_none();
+
+    // An interrupted load of the genesis accounts is not continued: the accounts that are already
+    // in the store may have come from another genesis document.
+    if is_new_store && store.copy_progress()?.is_some() {
+        return Err(OpenFailure::Rebuild(Unusable::Unfinished));
     }
-    let checkpoint = stored.unwrap_or_else(|| Tip::genesis(spec).checkpoint(spec, 0));
-    let expected = spec.genesis_hash_block();
-    if checkpoint.genesis != expected {
-        return Err(Failure::Final(StorageError::OtherChain {
+
+    let checkpoint = stored_checkpoint.unwrap_or_else(|| Tip::genesis(spec).checkpoint(spec, 0));
+    let expected_genesis = spec.genesis_hash_block();
+    if checkpoint.genesis != expected_genesis {
+        return Err(OpenFailure::Final(StorageError::OtherChain {
             found: checkpoint.genesis.to_string(),
-            expected: expected.to_string(),
+            expected: expected_genesis.to_string(),
         }));
     }
-    let height = Height(checkpoint.height());
+
+    let checkpoint_height = Height(checkpoint.height());
     let log_options = LogOptions {
         segment_bytes: options.segment_bytes,
         access: options.access,
         ..BLOCK_LOG_OPTIONS
     };
-    let (blocks, report) = BlockLog::open(
+    let (block_log, log_report) = BlockLog::open(
         &dir.join("blocks"),
         log_options,
         spec.origin(),
-        height,
+        checkpoint_height,
         checkpoint.log_position,
     )
     .map_err(StorageError::from)?;
-    log_findings(&report);
+    log_findings(&log_report);
 
-    let lacks_state = is_new && awaits_state(genesis, &options, spec.origin(), &blocks);
-    let base = if is_new && !lacks_state {
-        // While a view is held, the file cannot reuse the pages that it shows.
+    // A new store either stays empty until state sync fills it, or gets the genesis accounts now.
+    let lacks_state =
+        is_new_store && should_await_state_sync(genesis, &options, spec.origin(), &block_log);
+    let base = if is_new_store && !lacks_state {
+        // Release the view before writing: the store cannot reuse pages that a view refers to.
         drop(base);
         write_genesis(&store, &options.access.scratch_dir(dir), spec, genesis)?
     } else {
         base
     };
     let layers = Arc::new(Layers::new(store, base, options.trie_cache_bytes));
-    let state = StateAt {
+
+    let checkpoint_state = StateAt {
         layers: Arc::clone(&layers),
-        height: height.0,
+        height: checkpoint_height.0,
     };
-    let root = stored_root(&state).map_err(StorageError::from)?;
-    if !lacks_state && root != checkpoint.header.state_root {
-        return Err(Failure::Rebuild(Unusable::Root {
-            height,
-            found: root,
+    let state_root = stored_root(&checkpoint_state).map_err(StorageError::from)?;
+    if !lacks_state && state_root != checkpoint.header.state_root {
+        return Err(OpenFailure::Rebuild(Unusable::Root {
+            height: checkpoint_height,
+            found: state_root,
             expected: checkpoint.header.state_root,
         }));
     }
-    if report.recounted {
-        oldest::settle(&blocks, &layers, height)?;
+
+    if log_report.recounted {
+        oldest::settle(&block_log, &layers, checkpoint_height)?;
     }
-    let (proof, lost) = read_tail(&blocks, height)?;
-    let tip = Tip::at(&checkpoint, proof)?;
-    let inner = Inner {
+    let (checkpoint_proof, lost_heights) = read_checkpoint_proof(&block_log, checkpoint_height)?;
+    let tip = Tip::at(&checkpoint, checkpoint_proof)?;
+
+    let shared = Inner {
         spec: Arc::clone(spec),
         dir: dir.to_owned(),
         options,
         layers,
         lacks_state: AtomicBool::new(lacks_state),
-        logged: (blocks.top(), checkpoint.log_position),
+        logged_height_at_open: block_log.top(),
+        log_scan_start_at_open: checkpoint.log_position,
         reached: reached(dir)?,
-        damage_found: Mutex::new((!lost.is_empty()).then(Instant::now)),
+        damage_found: Mutex::new((!lost_heights.is_empty()).then(Instant::now)),
         is_state_complete: AtomicBool::new(false),
-        blocks: Arc::new(blocks),
+        blocks: Arc::new(block_log),
         tip_lock: RwLock::default(),
         head: watch::Sender::new(Arc::clone(&tip.head)),
         tip: RwLock::new(tip),
@@ -248,25 +282,26 @@ fn open_over(
         compact_refused_at: Mutex::default(),
         served: Mutex::default(),
         oldest_moves: Mutex::default(),
-        checkpointer: Mutex::new(Checkpointer::new(height.0)),
+        checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),
         records: Mutex::new(RecordStore::open(&dir.join("epochs"), options.access)?),
         staging: Mutex::new(Staging::open(&dir.join("staged"), options.access)?),
-        damaged: watch::Sender::new(lost),
+        damaged: watch::Sender::new(lost_heights),
         failed: OnceLock::new(),
         metrics: ChainMetrics::default(),
         genesis: Arc::new(genesis_block(spec)),
     };
-    follow_format(&inner)?;
+
+    follow_format(&shared)?;
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
-        replay(&inner, progress)?;
+        replay(&shared, on_progress)?;
     }
-    drop_staged(&inner)?;
-    Ok(inner)
+    drop_staged(&shared)?;
+    Ok(shared)
 }
 
-/// Logs what was found in the block log.
+/// Logs the incomplete, damaged and missing records that opening the block log has found.
 fn log_findings(report: &BlockLogReport) {
     if let Some(cut) = &report.cut {
         tracing::warn!(
@@ -274,72 +309,90 @@ fn log_findings(report: &BlockLogReport) {
             "truncated an incomplete record at the end of the block log"
         );
     }
-    for stretch in &report.damage {
+
+    for damage in &report.damage {
         tracing::error!(
-            path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes,
+            path = %damage.path.display(), position = damage.position, bytes = damage.bytes,
             "the block log is damaged; fetching the missing blocks from peers"
         );
     }
+
     for (first, last) in &report.missing {
         tracing::error!(%first, %last, "these blocks are unreadable in the block log");
     }
 }
 
-/// Whether a chain without a state waits for that of a peer.
-fn awaits_state(
+/// Returns whether a chain without a state waits for that of a peer, instead of building its own.
+fn should_await_state_sync(
     genesis: &GenesisState,
     options: &StorageOptions,
     origin: Origin,
-    blocks: &BlockLog,
+    block_log: &BlockLog,
 ) -> bool {
-    let has_accounts = match genesis {
+    let has_genesis_accounts = match genesis {
         GenesisState::Diff(_) => true,
         GenesisState::File(path) => path.exists(),
     };
-    let takes_long = |from: u64| {
-        origin.blocks_up_to(blocks.top()) >= from || !origin.is_history_complete(blocks.oldest())
+    if !has_genesis_accounts {
+        return true;
+    }
+
+    // State sync is preferred if the replay would take long, or would have to fetch blocks first.
+    let Some(min_blocks) = options.awaits_state_from else {
+        return false;
     };
-    !has_accounts || options.awaits_state_from.is_some_and(takes_long)
+    origin.blocks_up_to(block_log.top()) >= min_blocks
+        || !origin.is_history_complete(block_log.oldest())
 }
 
-/// Writes the state of block 0 to a new store.
+/// Writes the genesis state to a new store as its first checkpoint, and returns a view of it.
 fn write_genesis(
     store: &StateStore,
-    scratch: &Path,
+    scratch_dir: &Path,
     spec: &ChainSpec,
     genesis: &GenesisState,
-) -> Result<Base, Failure> {
+) -> Result<Base, OpenFailure> {
     let mut pending = Pending::default();
     match genesis {
         GenesisState::Diff(diff) => pending.add(diff.clone()),
         GenesisState::File(path) => {
-            tracing::info!(path = %path.display(), "writing the genesis accounts to the state store");
-            let root = load_genesis(path, scratch, store).map_err(StorageError::fatal)?;
-            if root != spec.genesis_block.header.state_root {
+            tracing::info!(
+                path = %path.display(),
+                "writing the genesis accounts to the state store"
+            );
+            let state_root = load_genesis(path, scratch_dir, store).map_err(StorageError::fatal)?;
+            if state_root != spec.genesis_block.header.state_root {
                 let path = path.clone();
                 return Err(StorageError::fatal(FatalFault::OtherAccounts { path }).into());
             }
         }
     }
+
     let Height(height) = spec.origin().height();
     pending.index(spec.genesis_hash_block(), height, &[], &BTreeSet::new());
     store.commit(&pending, &Tip::genesis(spec).checkpoint(spec, 0))?;
-    Ok(store.base()?.1)
+
+    let (_, base) = store.base()?;
+    Ok(base)
 }
 
-/// Builds the state that no peer gave: see [`Chain::build_state`](super::Chain::build_state).
-pub(super) fn build_state(inner: &Inner, genesis: &GenesisState) -> Result<(), StorageError> {
-    if !inner.lacks_state() {
+/// Implements [`Chain::build_state`](super::Chain::build_state).
+pub(super) fn build_state(shared: &Inner, genesis: &GenesisState) -> Result<(), StorageError> {
+    if !shared.lacks_state() {
         return Ok(());
     }
-    let store = inner.layers.store();
-    let base = write_genesis(&store, &inner.dir, &inner.spec, genesis).map_err(Failure::last)?;
-    inner.layers.refresh(base);
-    inner.has_state();
-    // Blocks that begin epochs may have come since the log was opened.
-    inner.blocks.sync()?;
-    replay(inner, &mut |_| {})?;
-    inner.publish()
+
+    let store = shared.layers.store();
+    let base = write_genesis(&store, &shared.dir, &shared.spec, genesis)
+        .map_err(OpenFailure::after_rebuild)?;
+    shared.layers.refresh(base);
+    shared.has_state();
+
+    // The replay makes blocks visible, so they must be durable first. An attempt at state sync may
+    // have written blocks that begin epochs since the log was opened.
+    shared.blocks.sync()?;
+    replay(shared, &mut |_| {})?;
+    shared.publish()
 }
 
 fn genesis_block(spec: &ChainSpec) -> StoredBlock {
@@ -352,170 +405,211 @@ fn genesis_block(spec: &ChainSpec) -> StoredBlock {
     }
 }
 
-/// Returns the proof of the checkpoint's block, or else the heights of the lost tail that ends there.
-fn read_tail(
-    blocks: &BlockLog,
+/// Returns the proof of the checkpoint's block. If that block is unreadable, returns instead its
+/// height and those of the unreadable blocks directly below it.
+fn read_checkpoint_proof(
+    block_log: &BlockLog,
     checkpoint: Height,
 ) -> Result<(Option<BlockProof>, BTreeSet<Height>), StorageError> {
-    let mut lost = BTreeSet::new();
+    let mut lost_heights = BTreeSet::new();
     for height in (0..=checkpoint.0).rev().take(MAX_NOTED).map(Height) {
-        match blocks
-            .read(height)
-            .map(|record| record.map(|record| record.proof()).transpose())
-        {
-            Ok(Ok(proof)) => return Ok((proof.filter(|_| lost.is_empty()), lost)),
-            Ok(Err(_)) | Err(BlockLogError::Damaged { .. }) => lost.insert(height),
+        let record = match block_log.read(height) {
+            Ok(record) => record,
+            Err(BlockLogError::Damaged { .. }) => {
+                lost_heights.insert(height);
+                continue;
+            }
             Err(error) => return Err(error.into()),
         };
+        let Ok(proof) = record.map(|record| record.proof()).transpose() else {
+            lost_heights.insert(height);
+            continue;
+        };
+
+        let checkpoint_proof = if height == checkpoint { proof } else { None };
+        return Ok((checkpoint_proof, lost_heights));
     }
-    Ok((None, lost))
+    Ok((None, lost_heights))
 }
 
-/// Executes the blocks after the checkpoint again, up to the first that cannot be read.
-fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), StorageError> {
-    let first = inner.tip().head.height().next();
-    let total = inner.logged.0.0.saturating_sub(first.0 - 1);
-    let mut height = first;
-    take_up_records(inner)?;
-    while height <= inner.logged.0 {
-        progress(Replay {
-            done: height.0 - first.0,
-            total,
-        });
-        let stored = match inner.blocks.read(height).map_err(StorageError::from) {
-            Ok(Some(record)) => decode(&inner.spec, &record),
-            Ok(None) => {
-                let oldest = inner.blocks.oldest();
-                tracing::error!(
-                    %height, %oldest,
-                    "the state store was lost and older blocks were pruned: fetching all blocks from peers that have them; if \
-                     none does, set SYNC=auto to take their state, or see `axolotl restore --dry-run`"
-                );
-                break;
-            }
-            Err(error) => Err(error),
+/// Executes the logged blocks above the tip again, and stops at the first that cannot be read.
+fn replay(shared: &Inner, on_progress: &mut dyn FnMut(Replay)) -> Result<(), StorageError> {
+    let first_height = shared.tip().head.height().next();
+    let last_height = shared.logged_height_at_open;
+    let total_blocks = last_height.0.saturating_sub(first_height.0 - 1);
+    let progress_before = |height: Height| Replay {
+        done: height.0 - first_height.0,
+        total: total_blocks,
+    };
+
+    activate_stored_records_and_set_head(shared)?;
+
+    let mut height = first_height;
+    while height <= last_height {
+        on_progress(progress_before(height));
+        let Some(stored) = read_for_replay(shared, height)? else {
+            break;
         };
-        let stored = match stored {
-            Ok(stored) => stored,
-            Err(error @ StorageError::Damaged { .. }) => {
-                tracing::error!(
-                    %height, %error, logged = %inner.logged.0,
-                    "replay stopped before this block; fetching it from peers, and not voting until the previous height is reached"
-                );
-                break;
-            }
-            Err(error) => return Err(error),
-        };
-        let failed = |why: ReplayFault| StorageError::Replay { height, why };
-        restore_record(inner, &stored.block)?;
-        let tip_moves = inner.tip_lock.write();
-        let executed = inner
-            .execute(stored.block, &Unlimited)
-            .map_err(|error| match error {
-                ExecutionError::State(error) => error.into(),
-                ExecutionError::Invalid(why) => failed(why.into()),
-                ExecutionError::UnknownFork(why) => StorageError::fatal(why),
-                ExecutionError::Interrupted => StorageError::fatal(FatalFault::Interrupted),
-            })?;
-        if executed.hash != stored.hash {
-            return Err(failed(ReplayFault::OtherBlock(executed.hash)));
-        }
-        let proof = stored.proof.ok_or_else(|| failed(ReplayFault::NoProof))?;
-        // A crash may have come between the last block's record and that of its failures.
-        let is_torn = height == inner.logged.0
-            && failures::are_missing(&stored.receipts)
-            && inner.blocks.failures(height)?.is_none();
-        // A block without receipts was written when the epochs were followed for a copy of the state.
-        if stored.receipts_lost || is_torn {
-            inner.log(&executed, &proof)?;
-            inner.blocks.sync()?;
-        }
-        if let Some(signed) = proof.record() {
-            inner.records.lock().put_if_absent(signed)?;
-        }
-        inner.apply(executed, proof)?;
-        drop(tip_moves);
-        // The log was synced when it was opened.
-        take_up_records(inner)?;
-        follow_format(inner)?;
-        let size = inner.layers.size();
-        if size.bytes >= inner.checkpoints().overlay_bytes()
-            || size.blocks >= inner.options.checkpoint_blocks
+        replay_block(shared, height, stored)?;
+
+        // The block may become the head at once, because the log was synced when it was opened.
+        activate_stored_records_and_set_head(shared)?;
+        follow_format(shared)?;
+
+        // Write checkpoints on the way, to bound the memory of a long replay.
+        let overlay = shared.layers.size();
+        if overlay.bytes >= shared.checkpoints().overlay_bytes()
+            || overlay.blocks >= shared.options.checkpoint_blocks
         {
-            inner.checkpoints().write_now()?;
+            shared.checkpoints().write_now()?;
         }
         height = height.next();
     }
-    progress(Replay {
-        done: height.0 - first.0,
-        total,
-    });
+
+    on_progress(progress_before(height));
     Ok(())
 }
 
-/// Continues a replay that had stopped at a damaged block: see [`Chain::resume_replay`](super::Chain::resume_replay).
-pub(super) fn resume_replay(inner: &Inner) -> Result<bool, StorageError> {
-    let tip = inner.tip().head;
-    if tip.height() >= inner.logged.0 || inner.lacks_state() {
+/// Reads the next block to replay. Logs an error and returns `None` if it is pruned or damaged.
+fn read_for_replay(shared: &Inner, height: Height) -> Result<Option<StoredBlock>, StorageError> {
+    let read_result = match shared.blocks.read(height) {
+        Ok(Some(record)) => decode(&shared.spec, &record),
+        Ok(None) => {
+            let oldest = shared.blocks.oldest();
+            tracing::error!(
+                %height, %oldest,
+                "the state store was lost and older blocks were pruned: fetching all blocks from peers that have them; if \
+                 none does, set SYNC=auto to take their state, or see `axolotl restore --dry-run`"
+            );
+            return Ok(None);
+        }
+        Err(error) => Err(StorageError::from(error)),
+    };
+
+    match read_result {
+        Ok(stored) => Ok(Some(stored)),
+        Err(error @ StorageError::Damaged { .. }) => {
+            tracing::error!(
+                %height, %error, logged = %shared.logged_height_at_open,
+                "replay stopped before this block; fetching it from peers, and not voting until the previous height is reached"
+            );
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Executes a logged block on the tip and applies it. Restores what the disk lacks of the block's
+/// receipts and epoch records.
+fn replay_block(shared: &Inner, height: Height, stored: StoredBlock) -> Result<(), StorageError> {
+    let replay_error = |why: ReplayFault| StorageError::Replay { height, why };
+    restore_carried_record(shared, &stored.block)?;
+
+    let _tip_guard = shared.tip_lock.write();
+    let executed = shared
+        .execute(stored.block, &Unlimited)
+        .map_err(|error| match error {
+            ExecutionError::State(error) => error.into(),
+            ExecutionError::Invalid(why) => replay_error(why.into()),
+            ExecutionError::UnknownFork(why) => StorageError::fatal(why),
+            ExecutionError::Interrupted => StorageError::fatal(FatalFault::Interrupted),
+        })?;
+    if executed.hash != stored.hash {
+        return Err(replay_error(ReplayFault::OtherBlock(executed.hash)));
+    }
+    let proof = stored
+        .proof
+        .ok_or_else(|| replay_error(ReplayFault::NoProof))?;
+
+    // The reasons for failed transactions are logged after their block, so a crash may have lost
+    // those of the last block.
+    let has_lost_failures = height == shared.logged_height_at_open
+        && failures::are_missing(&stored.receipts)
+        && shared.blocks.failures(height)?.is_none();
+
+    // Log the block again if its results are incomplete. Receipts are missing, for example, from
+    // the blocks that state sync stored while it followed the epochs.
+    if stored.receipts_lost || has_lost_failures {
+        shared.log(&executed, &proof)?;
+        shared.blocks.sync()?;
+    }
+
+    // A crash may have come after an adopted block was logged, but before its record was stored.
+    if let Some(signed) = proof.record() {
+        shared.records.lock().put_if_absent(signed)?;
+    }
+    shared.apply(executed, proof)
+}
+
+/// Continues a replay that had stopped at a damaged block. Implements
+/// [`Chain::resume_replay`](super::Chain::resume_replay).
+pub(super) fn resume_replay(shared: &Inner) -> Result<bool, StorageError> {
+    let old_tip = shared.tip().head;
+    if old_tip.height() >= shared.logged_height_at_open || shared.lacks_state() {
         return Ok(false);
     }
-    // After an accepted loss, the rest of the log may belong to an abandoned timeline.
-    let next = inner.blocks.read(tip.height().next()).ok().flatten();
-    if next.is_some_and(|next| {
-        next.header()
-            .is_ok_and(|header| header.parent_hash == tip.hash)
-    }) {
-        replay(inner, &mut |_| {})?;
-        drop_staged(inner)?;
+
+    // After a forced recovery, the rest of the log may belong to an abandoned timeline.
+    let next_record = shared.blocks.read(old_tip.height().next()).ok().flatten();
+    let next_block_extends_tip = next_record.is_some_and(|record| {
+        record
+            .header()
+            .is_ok_and(|header| header.parent_hash == old_tip.hash)
+    });
+    if next_block_extends_tip {
+        replay(shared, &mut |_| {})?;
+        drop_staged(shared)?;
     }
-    Ok(inner.tip().head.height() > tip.height())
+
+    Ok(shared.tip().head.height() > old_tip.height())
 }
 
-/// Activates the stored records whose base is the tip, and publishes the tip.
-fn take_up_records(inner: &Inner) -> Result<(), StorageError> {
-    let mut tip = inner.tip();
-    for signed in inner.records.lock().at(tip.head.height(), usize::MAX)? {
+/// Activates the stored records whose base is the tip, and makes the tip the head.
+fn activate_stored_records_and_set_head(shared: &Inner) -> Result<(), StorageError> {
+    let mut tip = shared.tip();
+    for signed in shared.records.lock().at(tip.head.height(), usize::MAX)? {
         if tip.awaits(&signed.record) {
-            tip = tip.under(&inner.spec, signed);
+            tip = tip.under(&shared.spec, signed);
         }
     }
-    inner.head.send_replace(Arc::clone(&tip.head));
-    inner.set_tip(tip);
+
+    shared.head.send_replace(Arc::clone(&tip.head));
+    shared.set_tip(tip);
     Ok(())
 }
 
-/// Takes a record that the store has lost from the first block of its epoch, which carries it.
-fn restore_record(inner: &Inner, block: &Block) -> Result<(), StorageError> {
-    let tip = inner.tip();
-    match block.record() {
-        Some(signed)
-            if signed.record.kind.takes_effect_between_blocks() && tip.awaits(&signed.record) =>
-        {
-            inner.records.lock().put_if_absent(&signed)?;
-            inner.set_tip(tip.under(&inner.spec, Arc::new(signed)));
-            Ok(())
-        }
+/// Stores and activates the recovery or forced record that `block` carries, unless it is in force
+/// already. The first block of an epoch thus restores a record that the record store has lost.
+fn restore_carried_record(shared: &Inner, block: &Block) -> Result<(), StorageError> {
+    let tip = shared.tip();
+    if let Some(signed) = block.record()
+        && signed.record.kind.takes_effect_between_blocks()
+        && tip.awaits(&signed.record)
+    {
+        shared.records.lock().put_if_absent(&signed)?;
+        shared.set_tip(tip.under(&shared.spec, Arc::new(signed)));
+    }
+    Ok(())
+}
+
+/// Removes the staged draft if the chain has reached or passed its epoch.
+pub(super) fn drop_staged(shared: &Inner) -> Result<(), StorageError> {
+    let epoch_in_force = shared.tip().head.validators.epoch();
+    let mut draft_store = shared.staging.lock();
+    match draft_store.get() {
+        Some(staged) if staged.draft.number <= epoch_in_force => draft_store.clear(),
         _ => Ok(()),
     }
 }
 
-/// Removes what was staged for an epoch that is in force or was passed over.
-pub(super) fn drop_staged(inner: &Inner) -> Result<(), StorageError> {
-    let in_force = inner.tip().head.validators.epoch();
-    let mut staging = inner.staging.lock();
-    match staging.get() {
-        Some(staged) if staged.draft.number <= in_force => staging.clear(),
-        _ => Ok(()),
-    }
-}
-
-/// Decodes a record; the stored senders spare the recovery of each signature.
+/// Decodes a record of the block log, and checks that its proof is for its block.
 pub(super) fn decode(spec: &ChainSpec, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
-    let failed = |why: RecordFault| damaged(record, why);
-    let block = decode_block(spec, record).map_err(failed)?;
-    let receipts = record.receipts().map_err(failed)?;
+    let as_damage = |why: RecordFault| damaged(record, why);
+    let block = decode_block(spec, record).map_err(as_damage)?;
+    let receipts = record.receipts().map_err(as_damage)?;
     let hash = block.hash();
-    let proof = proof_of(record, block.header.number, hash).map_err(failed)?;
+    let proof = proof_of(record, block.header.number, hash).map_err(as_damage)?;
+
     Ok(StoredBlock {
         receipts_lost: receipts.is_none() && !block.transactions.is_empty(),
         block,
@@ -525,25 +619,29 @@ pub(super) fn decode(spec: &ChainSpec, record: &BlockRecord) -> Result<StoredBlo
     })
 }
 
+/// Decodes the block of a record. Uses the stored senders, if there are any, because recovering
+/// them from the signatures is slow.
 fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordFault> {
     let senders = record.senders();
     if senders.is_empty() {
         return Ok(Block::decode(record.block(), spec.chain.id, &|_| None)?);
     }
+
     let mut transactions = Vec::with_capacity(senders.len());
-    for (raw, sender) in transactions_in(record)?.into_iter().zip(senders) {
-        transactions.push(Arc::new(Transaction::from_stored(raw, sender)?));
+    for (encoded, sender) in transactions_in(record)?.into_iter().zip(senders) {
+        transactions.push(Arc::new(Transaction::from_stored(encoded, sender)?));
     }
     Ok(Block::decode_with(record.block(), |_| Ok(transactions))?)
 }
 
 /// Returns the encoded transactions of a record, which must hold a sender for each or for none.
 pub(super) fn transactions_in(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
-    let raw = raw_transactions(record.block()).map_err(BlockError::from)?;
-    if ![0, raw.len()].contains(&record.raw_senders().len()) {
+    let transactions = raw_transactions(record.block()).map_err(BlockError::from)?;
+    let sender_count = record.raw_senders().len();
+    if sender_count != 0 && sender_count != transactions.len() {
         return Err(RecordFault::Senders);
     }
-    Ok(raw)
+    Ok(transactions)
 }
 
 /// Returns the proof in a record, which must be that of the block with this number and hash.

@@ -1,4 +1,4 @@
-//! Long computations that votes must not wait behind.
+//! Runs long computations at low priority, so that they do not delay votes.
 
 use std::thread;
 
@@ -6,25 +6,27 @@ use rustix::process::nice;
 
 use super::{FatalFault, StorageError};
 
-/// Leaves a thread a third of the share of another one. With less, checkpoints would fall behind where several nodes use one
-/// machine, and publishing waits for them then.
+/// Gives a thread a third of the CPU share of a normal one. With less, checkpoints would fall
+/// behind when several nodes share a machine, and publishing would then wait for them.
 const NICENESS: i32 = 5;
 
-/// Runs `work` on a thread of its own with low priority, and waits for it. The caller keeps its priority for the locks that it
-/// shares with the threads of consensus.
+/// Runs `work` on a new thread with low priority, and waits for it. The calling thread keeps its
+/// priority, because it takes locks for which the consensus threads may wait.
 ///
 /// # Errors
-/// A fatal one when the thread cannot be started, or panics.
+/// A fatal error if the thread cannot be started, or panics.
 pub(super) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, StorageError> {
-    let lowered = || {
-        // Where that is refused, the thread only delays the others.
+    let work_at_low_priority = || {
+        // If the system refuses, work at normal priority: that only delays other threads.
         let _ = nice(NICENESS);
         work()
     };
+
     let outcome = thread::scope(|scope| {
-        let thread = thread::Builder::new().spawn_scoped(scope, lowered);
-        let thread = thread.map_err(FatalFault::Thread)?;
-        thread.join().map_err(|_| FatalFault::Panic)
+        let worker = thread::Builder::new()
+            .spawn_scoped(scope, work_at_low_priority)
+            .map_err(FatalFault::Thread)?;
+        worker.join().map_err(|_| FatalFault::Panic)
     });
     outcome.map_err(StorageError::fatal)
 }

@@ -1,7 +1,7 @@
 //! Proofs of accounts and slots against the state root of a block (`eth_getProof`, EIP-1186).
 //!
-//! The tries of the newest blocks are at hand. Those of an older block are computed: the tries of the last checkpoint with
-//! the leaves that were others at that block.
+//! The tries of the newest blocks are available directly. Those of an older block are computed from
+//! the tries of the last checkpoint, by giving the changed leaves their values at that block.
 
 use std::sync::Arc;
 
@@ -16,14 +16,15 @@ use axolotl_storage::state_store::{Base, Changed};
 
 use super::{Chain, StateUnavailable, layers::StateAt};
 
-/// Most accounts and slots that may have changed between the last checkpoint and a block whose tries are computed. One
-/// takes some 30 µs (the ledger's bench `state_root`), all of them less than the time of a call.
+/// Limit on the accounts and slots that may have changed between the last checkpoint and a block
+/// whose tries are computed. Each takes about 30 µs (see the ledger's `state_root` benchmark), so
+/// that all of them fit into the time limit of an RPC call.
 const MAX_CHANGES: usize = 100_000;
 
-/// An account with the proof of what it holds, and of some of its slots.
+/// An account and some of its slots, with their Merkle proofs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountProof {
-    /// The account; [`Account::default`] when there is none, which the proof shows.
+    /// The account. If it does not exist, this is [`Account::default`], and the proof shows that.
     pub account: Account,
     /// Nodes from the state root to the account, the root first.
     pub proof: Vec<Bytes>,
@@ -36,30 +37,35 @@ pub struct AccountProof {
 pub struct SlotProof {
     /// The slot.
     pub slot: U256,
-    /// Its value; zero when it was never set, which the proof shows.
+    /// The slot's value. If it was never set, this is zero, and the proof shows that.
     pub value: U256,
-    /// Nodes from the account's storage root to the slot, the root first; none for an account without storage.
+    /// Nodes from the account's storage root to the slot, the root first. Empty if the account has
+    /// no storage.
     pub proof: Vec<Bytes>,
 }
 
-fn prove(
+fn prove_account_and_slots(
     state: &dyn FlatState,
     address: &Address,
     slots: &[U256],
 ) -> Result<AccountProof, StateError> {
-    let key = account_key(address);
-    let slot = |slot: &U256| {
-        let name = slot_key(slot);
+    let hashed_address = account_key(address);
+    let slot_proof = |slot: &U256| {
+        let hashed_slot = slot_key(slot);
         Ok(SlotProof {
             slot: *slot,
-            value: state.storage(&key, &name)?,
-            proof: prove_slot(state, &key, &name)?,
+            value: state.storage(&hashed_address, &hashed_slot)?,
+            proof: prove_slot(state, &hashed_address, &hashed_slot)?,
         })
     };
+
     Ok(AccountProof {
-        account: state.account(&key)?.unwrap_or_default(),
-        proof: prove_account(state, &key)?,
-        slots: slots.iter().map(slot).collect::<Result<_, StateError>>()?,
+        account: state.account(&hashed_address)?.unwrap_or_default(),
+        proof: prove_account(state, &hashed_address)?,
+        slots: slots
+            .iter()
+            .map(slot_proof)
+            .collect::<Result<_, StateError>>()?,
     })
 }
 
@@ -67,37 +73,42 @@ impl AccountProof {
     /// Proves an account and some of its slots against the state root of a block.
     ///
     /// # Errors
-    /// When the state of the block is not available, or its tries would take too long to compute.
+    /// When the block's state is not available, or its tries would take too long to compute.
     pub fn new(
         chain: &Chain,
         height: Height,
         address: &Address,
         slots: &[U256],
     ) -> Result<Self, StateUnavailable> {
+        // This call only checks that the state is available: what it returns has no tries.
         chain.state(height)?;
+
         let state = chain.inner.state_at(height.0);
-        state.with_tries(|state| prove(state, address, slots))
+        state.with_tries(|state| prove_account_and_slots(state, address, slots))
     }
 }
 
 impl StateAt {
-    /// Calls `f` with this state and its tries.
+    /// Calls `read` with this state and its tries, which are computed if necessary.
     pub(super) fn with_tries<T>(
         &self,
-        f: impl Fn(&dyn FlatState) -> Result<T, StateError>,
+        read: impl Fn(&dyn FlatState) -> Result<T, StateError>,
     ) -> Result<T, StateUnavailable> {
         if self.has_branches() {
-            let done = f(self);
-            // Newer blocks may have displaced them meanwhile.
-            if done.is_ok() || self.has_branches() {
-                return Ok(done?);
+            let result = read(self);
+
+            // New blocks may have evicted the branches during the read. Then compute them instead.
+            let were_branches_evicted = result.is_err() && !self.has_branches();
+            if !were_branches_evicted {
+                return Ok(result?);
             }
         }
+
         let (base, diff) = self.diff_from_checkpoint(MAX_CHANGES)?;
-        Ok(f(&Overlay::new(&*base, &diff))?)
+        Ok(read(&Overlay::new(&*base, &diff))?)
     }
 
-    /// Returns the last checkpoint, and the leaves and branches in which this state differs from it.
+    /// Returns the last checkpoint, and the leaves and branches that differ in this state.
     pub(super) fn diff_from_checkpoint(
         &self,
         max_changes: usize,
@@ -109,6 +120,7 @@ impl StateAt {
             let height = Height(self.height);
             return Err(StateUnavailable::Unprovable { height });
         };
+
         let mut diff = StateDiff::default();
         for changed in &changes {
             self.add_leaves(&mut diff, changed)?;
@@ -117,17 +129,18 @@ impl StateAt {
         Ok((base, diff))
     }
 
-    /// Adds the accounts and slots with these keys as they are in this state.
+    /// Adds the changed accounts and slots to `diff`, with the values that they have in this state.
     fn add_leaves(&self, diff: &mut StateDiff, changed: &Changed) -> Result<(), StateError> {
         for account in &changed.accounts {
             if !diff.accounts.contains_key(account) {
                 diff.accounts.insert(*account, self.account(account)?);
             }
         }
+
         for (account, slot) in &changed.slots {
-            let known = diff.storage.entry(*account).or_default();
-            if !known.contains_key(slot) {
-                known.insert(*slot, self.storage(account, slot)?);
+            let slots = diff.storage.entry(*account).or_default();
+            if !slots.contains_key(slot) {
+                slots.insert(*slot, self.storage(account, slot)?);
             }
         }
         Ok(())

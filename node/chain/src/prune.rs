@@ -1,4 +1,4 @@
-//! Dropping old blocks.
+//! Prunes old blocks from the block log.
 
 use std::time::Instant;
 
@@ -8,58 +8,74 @@ use axolotl_storage::block_log::BlockRecord;
 
 use super::{Chain, StorageError};
 
-/// Blocks below the head that are never dropped: consensus may still ask for them, and so may a peer that was away for a
-/// moment.
+/// Number of blocks below the head that are never pruned. Consensus may still ask for them, and so
+/// may a peer that was briefly offline.
 pub const MIN_BLOCKS: u64 = 1_000;
 
-/// Returns the lowest height that must stay, given the head, the last checkpoint, how many blocks a node is to keep, and
-/// the lowest height that another node may still need.
-fn bound(head: Height, checkpoint: u64, keep: u64, needed: Height) -> Height {
-    let kept = head.0.saturating_sub(keep.max(MIN_BLOCKS));
-    Height(kept.min(checkpoint).min(needed.0))
+/// Returns the lowest height that must not be pruned. `lowest_needed` is the lowest height that
+/// another node may still need.
+fn bound(head: Height, checkpoint: u64, retained_blocks: u64, lowest_needed: Height) -> Height {
+    let lowest_retained = head.0.saturating_sub(retained_blocks.max(MIN_BLOCKS));
+    Height(lowest_retained.min(checkpoint).min(lowest_needed.0))
 }
 
-/// Drops blocks more than `keep` below the head, but none that stands above `needed`, a served state or the last checkpoint.
-/// Whole segments of the block log go, so that more blocks stay as a rule.
+/// Prunes the blocks that are more than `retained_blocks` below the head, but none at or above
+/// `lowest_needed`, the last checkpoint, or a state that another node is copying. Only whole
+/// segments of the block log are deleted, so usually more blocks stay.
 ///
-/// Blocks that carry a record of an epoch, or were proven by one, stay for ever: a node that joins follows the epochs by
-/// them.
+/// Blocks that carry an epoch record, or were adopted by one, are never pruned: a node that joins
+/// needs them to follow the epochs.
 ///
 /// # Errors
 /// When the block log fails.
-pub fn prune_blocks(chain: &Chain, keep: u64, needed: Height) -> Result<(), StorageError> {
+pub fn prune_blocks(
+    chain: &Chain,
+    retained_blocks: u64,
+    lowest_needed: Height,
+) -> Result<(), StorageError> {
     chain.inner.check()?;
-    let no_requests = Some(requests_hash(&[]));
-    let stays = |block: &BlockRecord| {
-        let header = block.header();
-        let carries = header.map_or(true, |header| header.requests_hash != no_requests);
-        carries || block.proof().map_or(true, |proof| proof.record().is_some())
+
+    // An epoch record travels in a block's requests. An unreadable block may have one too.
+    let empty_requests_hash = Some(requests_hash(&[]));
+    let may_begin_epoch = |block: &BlockRecord| {
+        let may_carry_record = block
+            .header()
+            .map_or(true, |header| header.requests_hash != empty_requests_hash);
+        may_carry_record || block.proof().map_or(true, |proof| proof.record().is_some())
     };
-    let _oldest_moves = chain.inner.oldest_moves.lock();
-    // Not one that is still being written: after a crash, its blocks are replayed.
+
+    let _oldest_block_guard = chain.inner.oldest_moves.lock();
+
+    // Use the last complete checkpoint, not one that is still being written: after a crash, the
+    // blocks above the complete one are replayed.
     let checkpoint = chain.inner.layers.base().height();
-    let served = chain.inner.served.lock().lowest(Instant::now());
-    let needed = served.map_or(needed, |served| served.min(needed));
-    let bound = bound(chain.head().height(), checkpoint, keep, needed);
-    // A node that copied a state may have older blocks from before, with a gap above them.
-    if bound <= chain.oldest_block() {
+    let lowest_served = chain.inner.served.lock().lowest(Instant::now());
+    let lowest_needed = lowest_served.map_or(lowest_needed, |served| served.min(lowest_needed));
+    let head = chain.head().height();
+    let keep_from = bound(head, checkpoint, retained_blocks, lowest_needed);
+
+    // After state sync, the log may still hold earlier blocks below a gap. They do not count as
+    // held, so there is nothing to prune until the limit is above the oldest held block.
+    if keep_from <= chain.oldest_block() {
         return Ok(());
     }
-    let dropped = chain.inner.blocks.drop_below(bound, &stays);
-    if chain.inner.keep_failure(dropped.map_err(Into::into))? {
+
+    let result = chain.inner.blocks.drop_below(keep_from, &may_begin_epoch);
+    let has_pruned = chain.inner.keep_failure(result.map_err(Into::into))?;
+    if has_pruned {
         let oldest = chain.oldest_block();
         tracing::info!(%oldest, "pruned old blocks");
     }
     Ok(())
 }
 
-/// Drops the oldest blocks until `bytes` are freed, within the limits of [`prune_blocks`].
+/// Prunes the oldest blocks until `bytes` are freed, within the limits of [`prune_blocks`].
 ///
 /// # Errors
 /// When the block log fails.
-pub fn prune_bytes(chain: &Chain, bytes: u64, needed: Height) -> Result<(), StorageError> {
-    let enough = chain.inner.blocks.height_freeing(bytes)?;
-    prune_blocks(chain, MIN_BLOCKS, needed.min(enough))
+pub fn prune_bytes(chain: &Chain, bytes: u64, lowest_needed: Height) -> Result<(), StorageError> {
+    let sufficient_height = chain.inner.blocks.height_freeing(bytes)?;
+    prune_blocks(chain, MIN_BLOCKS, lowest_needed.min(sufficient_height))
 }
 
 #[cfg(test)]
@@ -67,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_need_counts() {
+    fn pruning_stops_at_the_lowest_of_retention_checkpoint_and_needed_height() {
         let far = Height(u64::MAX);
         for (head, checkpoint, keep, needed, expected) in [
             (50_000, 49_000, 10_000, far, 40_000),

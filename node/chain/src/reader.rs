@@ -1,7 +1,8 @@
 //! Reads single transactions, receipts and logs without decoding the rest of their block.
 //!
-//! The whole record is read and its checksum verified, so damage anywhere in it is noted for repair as by [`Chain::block`].
-//! That is cheap beside decoding and hashing every transaction.
+//! The block's whole record is still read from the log and its checksum verified, so damage
+//! anywhere in it is noted for repair, as by [`Chain::block`]. That is cheap compared with decoding
+//! and hashing every transaction.
 
 use std::{borrow::Cow, ops::ControlFlow, sync::Arc};
 
@@ -21,7 +22,8 @@ use super::{
     open::{proof_of, transactions_in},
 };
 
-/// A block of up to so many transactions is decoded and cached: reading it in part would save little.
+/// A block with at most this many transactions is decoded whole and cached, because reading only a
+/// part of it would save little.
 pub(super) const FEW_TRANSACTIONS: usize = 8;
 
 /// The position of a log in its block.
@@ -35,7 +37,8 @@ pub struct LogPosition {
     pub log_index: u64,
 }
 
-/// A block whose parts are decoded on demand. Each call may walk the whole record, so use [`Chain::block`] to read them all.
+/// A block whose parts are decoded on demand. Each call may scan the whole encoded block, so use
+/// [`Chain::block`] to read all parts.
 #[derive(Debug)]
 pub struct BlockReader(BlockForm);
 
@@ -52,10 +55,10 @@ impl From<Arc<StoredBlock>> for BlockReader {
 }
 
 impl BlockReader {
-    /// As [`Chain::block`], for a caller that needs only parts of the block.
+    /// Does the same as [`Chain::block`], for a caller that needs only parts of the block.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] when its record is.
+    /// [`StorageError::Damaged`] if the block is damaged in the log.
     pub fn new(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
         if height == chain.origin().height() || height > chain.head().height() {
             return Ok(chain.block(height)?.map(Self::from));
@@ -70,20 +73,25 @@ impl BlockReader {
         let Some(record) = chain.inner.blocks.read(height)? else {
             return Ok(None);
         };
+
         let is_small = match record.raw_senders().len() {
-            // Decoding a backfilled block would recover every sender.
-            0 => !transactions_in(&record).is_ok_and(|all| !all.is_empty()),
-            senders => senders <= FEW_TRANSACTIONS,
+            // A backfilled block may be stored without senders. Decoding it would recover every
+            // sender from its signature, so only a block without transactions counts as small.
+            0 => !transactions_in(&record).is_ok_and(|transactions| !transactions.is_empty()),
+            sender_count => sender_count <= FEW_TRANSACTIONS,
         };
-        let is_whole = is_small || chain.inner.cache.lock().note_partial_read(height.0);
-        if is_whole {
+        let should_cache = is_small || chain.inner.cache.lock().note_partial_read(height.0);
+        if should_cache {
             let block = Arc::new(chain.inner.decoded(&record)?);
             chain.inner.cache.lock().insert(Arc::clone(&block));
             return Ok(Some(block.into()));
         }
+
+        // Check that the header matches the height and the proof, as decoding the block would.
         let header = record.header().map_err(|why| damaged(&record, why))?;
         let hash = header.hash_slow();
         proof_of(&record, header.number, hash).map_err(|why| damaged(&record, why))?;
+
         let encoded = EncodedBlock {
             chain: chain.clone(),
             record,
@@ -109,7 +117,7 @@ impl BlockReader {
         }
     }
 
-    /// See [`StoredBlock::receipts_lost`].
+    /// Returns whether the block's receipts are missing: see [`StoredBlock::receipts_lost`].
     pub fn receipts_lost(&self) -> bool {
         match &self.0 {
             BlockForm::Decoded(stored) => stored.receipts_lost,
@@ -124,7 +132,7 @@ impl BlockReader {
     pub fn transaction(&self, index: usize) -> Result<Option<Tx>, StorageError> {
         match &self.0 {
             BlockForm::Decoded(stored) => Ok(stored.block.transactions.get(index).cloned()),
-            BlockForm::Encoded(block) => block.noted(block.transaction(index)),
+            BlockForm::Encoded(block) => block.note_if_damaged(block.transaction(index)),
         }
     }
 
@@ -135,8 +143,8 @@ impl BlockReader {
                 Ok(stored.block.transactions.get(index).map(|tx| tx.hash()))
             }
             BlockForm::Encoded(block) => {
-                let all = block.noted(transactions_in(&block.record))?;
-                Ok(all.get(index).map(keccak256))
+                let transactions = block.note_if_damaged(transactions_in(&block.record))?;
+                Ok(transactions.get(index).map(keccak256))
             }
         }
     }
@@ -148,66 +156,81 @@ impl BlockReader {
     pub fn receipt(&self, index: usize) -> Result<Option<(Cow<'_, Receipt>, u64)>, StorageError> {
         match &self.0 {
             BlockForm::Decoded(stored) => Ok(stored.receipts.get(index).map(|receipt| {
-                let before = stored.receipts.iter().take(index);
-                let first_log: u64 = before.map(|earlier| earlier.logs.len() as u64).sum();
-                (Cow::Borrowed(receipt), first_log)
+                let earlier_receipts = stored.receipts.iter().take(index);
+                let first_log_index: u64 = earlier_receipts
+                    .map(|earlier| earlier.logs.len() as u64)
+                    .sum();
+                (Cow::Borrowed(receipt), first_log_index)
             })),
             BlockForm::Encoded(block) => {
-                let Some((mut receipt, first_log)) = block.noted(block.receipt(index))? else {
+                let found = block.note_if_damaged(block.receipt(index))?;
+                let Some((mut receipt, first_log_index)) = found else {
                     return Ok(None);
                 };
+
+                // The reason for a failure is stored apart from the receipt.
                 if !receipt.success {
                     receipt.failure = block.failure(index)?;
                 }
-                Ok(Some((Cow::Owned(receipt), first_log)))
+                Ok(Some((Cow::Owned(receipt), first_log_index)))
             }
         }
     }
 
-    /// Visits the logs that `wanted` picks, in order, until `visit` breaks. Returns the value that it broke with.
+    /// Visits the logs for which `is_wanted` holds, in order, until `visit` breaks. Returns the
+    /// value that it broke with.
     ///
     /// # Errors
     /// When the record is damaged.
     pub fn visit_logs<B>(
         &self,
-        wanted: impl Fn(&Log) -> bool,
+        is_wanted: impl Fn(&Log) -> bool,
         mut visit: impl FnMut(LogPosition, &Log) -> ControlFlow<B>,
     ) -> Result<Option<B>, StorageError> {
-        let mut first_log = 0_u64;
+        let mut next_log_index = 0_u64;
         let mut visit_receipt =
-            |transaction_index: usize, logs: &[Log], hash: &dyn Fn() -> B256| {
-                let numbered = logs.iter().zip(first_log..);
-                first_log += logs.len() as u64;
-                let mut known = None;
-                numbered
-                    .filter(|&(log, _)| wanted(log))
-                    .find_map(|(log, log_index)| {
-                        let transaction_hash = *known.get_or_insert_with(hash);
-                        let place = LogPosition {
-                            transaction_index,
-                            transaction_hash,
-                            log_index,
-                        };
-                        visit(place, log).break_value()
-                    })
+            |transaction_index: usize, logs: &[Log], compute_hash: &dyn Fn() -> B256| {
+                let first_log_index = next_log_index;
+                next_log_index += logs.len() as u64;
+
+                // Hash the transaction only if one of its logs is wanted, and then only once.
+                let mut cached_hash = None;
+                for (log, log_index) in logs.iter().zip(first_log_index..) {
+                    if !is_wanted(log) {
+                        continue;
+                    }
+                    let position = LogPosition {
+                        transaction_index,
+                        transaction_hash: *cached_hash.get_or_insert_with(compute_hash),
+                        log_index,
+                    };
+                    if let ControlFlow::Break(value) = visit(position, log) {
+                        return Some(value);
+                    }
+                }
+                None
             };
+
         match &self.0 {
             BlockForm::Decoded(stored) => {
-                let all = stored.block.transactions.iter().zip(&stored.receipts);
-                Ok(all.enumerate().find_map(|(index, (tx, receipt))| {
-                    visit_receipt(index, &receipt.logs, &|| tx.hash())
-                }))
+                let with_receipts = stored.block.transactions.iter().zip(&stored.receipts);
+                Ok(with_receipts
+                    .enumerate()
+                    .find_map(|(index, (tx, receipt))| {
+                        visit_receipt(index, &receipt.logs, &|| tx.hash())
+                    }))
             }
             BlockForm::Encoded(block) => {
-                block.noted(block.find_in_logs(|index, raw, logs| {
-                    visit_receipt(index, logs, &|| keccak256(raw))
-                }))
+                let result = block.find_in_logs(|index, encoded_tx, logs| {
+                    visit_receipt(index, logs, &|| keccak256(encoded_tx))
+                });
+                block.note_if_damaged(result)
             }
         }
     }
 }
 
-/// A record with transactions, whose header matches its height and proof.
+/// An undecoded block that has transactions, and whose header matches its height and proof.
 #[derive(Debug)]
 struct EncodedBlock {
     chain: Chain,
@@ -217,73 +240,84 @@ struct EncodedBlock {
 }
 
 impl EncodedBlock {
-    /// Notes the block for repair if a part of it could not be read.
-    fn noted<T>(&self, read: Result<T, RecordFault>) -> Result<T, StorageError> {
-        let read = read.map_err(|why| damaged(&self.record, why));
-        self.chain.inner.note_damage(read)
+    /// Passes the result of decoding a part through, and notes the block for repair if it failed.
+    fn note_if_damaged<T>(&self, result: Result<T, RecordFault>) -> Result<T, StorageError> {
+        let result = result.map_err(|why| damaged(&self.record, why));
+        self.chain.inner.note_damage(result)
     }
 
     fn transaction(&self, index: usize) -> Result<Option<Tx>, RecordFault> {
-        let all = transactions_in(&self.record)?;
-        let Some(raw) = all.get(index) else {
+        let transactions = transactions_in(&self.record)?;
+        let Some(encoded) = transactions.get(index) else {
             return Ok(None);
         };
+
         let tx = match self.record.raw_senders().get(index) {
-            Some(sender) => Transaction::from_stored(raw, Address::new(*sender))?,
-            None => Transaction::decode(raw, self.chain.spec().chain.id)?,
+            Some(sender) => Transaction::from_stored(encoded, Address::new(*sender))?,
+            None => Transaction::decode(encoded, self.chain.spec().chain.id)?,
         };
         Ok(Some(Arc::new(tx)))
     }
 
-    fn receipts(&self) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
+    fn encoded_receipts(&self) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
         split_receipts(self.record.encoded_receipts().unwrap_or_default())
     }
 
-    fn receipt(&self, index: usize) -> Result<Option<(Receipt, u64)>, RecordFault> {
-        let mut first_log = 0;
-        for (at, encoded) in self.receipts().enumerate() {
-            if at == index {
-                return Ok(Some((Receipt::decode(encoded?)?, first_log)));
+    /// Returns the receipt at an index, and the number of logs before it in the block.
+    fn receipt(&self, wanted_index: usize) -> Result<Option<(Receipt, u64)>, RecordFault> {
+        let mut earlier_logs = 0;
+        for (index, encoded) in self.encoded_receipts().enumerate() {
+            if index == wanted_index {
+                return Ok(Some((Receipt::decode(encoded?)?, earlier_logs)));
             }
-            first_log += ReceiptOutline::read(encoded?)?.logs;
+            earlier_logs += ReceiptOutline::read(encoded?)?.logs;
         }
         Ok(None)
     }
 
-    /// Returns the indexes of the transactions that failed.
-    fn failed(&self) -> Result<Vec<usize>, RecordFault> {
-        let mut failed = Vec::new();
-        for (index, encoded) in self.receipts().enumerate() {
+    /// Returns the indexes of the transactions that failed, in ascending order.
+    fn failed_indexes(&self) -> Result<Vec<usize>, RecordFault> {
+        let mut failed_indexes = Vec::new();
+        for (index, encoded) in self.encoded_receipts().enumerate() {
             if !ReceiptOutline::read(encoded?)?.success {
-                failed.push(index);
+                failed_indexes.push(index);
             }
         }
-        Ok(failed)
+        Ok(failed_indexes)
     }
 
+    /// Returns why the failed transaction at an index failed, if the reason is stored.
     fn failure(&self, index: usize) -> Result<Option<Failure>, StorageError> {
         let Some(encoded) = self.chain.inner.blocks.failures(self.record.height())? else {
             return Ok(None);
         };
-        let failed = self.noted(self.failed())?;
-        let known = failures::decode(&encoded, failed.len()).unwrap_or_default();
-        Ok(known
-            .into_iter()
-            .nth(failed.partition_point(|at| *at < index)))
+
+        // The stored list has one reason for each failed transaction, and none for the others.
+        let failed_indexes = self.note_if_damaged(self.failed_indexes())?;
+        let reasons = failures::decode(&encoded, failed_indexes.len()).unwrap_or_default();
+        let earlier_failures = failed_indexes.partition_point(|failed| *failed < index);
+        Ok(reasons.into_iter().nth(earlier_failures))
     }
 
-    /// Calls `find` with the index, the encoding and the logs of each transaction that has logs, until it returns a value.
+    /// Calls `find` with the index, the encoding and the logs of each transaction that has logs,
+    /// until it returns a value.
     fn find_in_logs<B>(
         &self,
         mut find: impl FnMut(usize, &[u8], &[Log]) -> Option<B>,
     ) -> Result<Option<B>, RecordFault> {
-        let all = transactions_in(&self.record)?.into_iter();
-        for (index, (raw, encoded)) in all.zip(self.receipts()).enumerate() {
-            let encoded = encoded?;
-            if ReceiptOutline::read(encoded)?.logs > 0
-                && let Some(found) = find(index, raw, &Receipt::decode(encoded)?.logs)
-            {
-                return Ok(Some(found));
+        let transactions = transactions_in(&self.record)?;
+        let with_receipts = transactions.into_iter().zip(self.encoded_receipts());
+
+        for (index, (encoded_tx, encoded_receipt)) in with_receipts.enumerate() {
+            let encoded_receipt = encoded_receipt?;
+            let has_logs = ReceiptOutline::read(encoded_receipt)?.logs > 0;
+            if !has_logs {
+                continue;
+            }
+
+            let receipt = Receipt::decode(encoded_receipt)?;
+            if let Some(value) = find(index, encoded_tx, &receipt.logs) {
+                return Ok(Some(value));
             }
         }
         Ok(None)

@@ -1,7 +1,11 @@
 //! Proofs of receipts that can be verified offline. docs/protocol.md specifies the format.
 //!
-//! A proof holds what a node that joins would follow, without transactions: the genesis and the blocks that begin epochs. Trie
-//! paths tie the receipt to its header. [`prove`] makes a page of a proof, and [`verify`] checks the joined pages.
+//! A proof holds the genesis, the blocks that begin epochs and the receipt's block, all without
+//! their transactions. From these a verifier follows the epochs as a joining node does. Merkle
+//! Patricia trie paths then tie the transaction and its receipt to their block's header.
+//!
+//! A long proof is split into *pages*. [`prove`] returns one page, and [`verify`] checks the joined
+//! pages against a genesis hash or a *trusted block*, whose hash the verifier already knows.
 
 mod error;
 mod paths;
@@ -26,53 +30,63 @@ use crate::RawBlock;
 
 /// Version of the format.
 const VERSION: u64 = 1;
-/// Largest proof, bytes: about 20,000 epochs of four validators.
+/// Limit on the size of a proof: enough for about 20,000 epochs of four validators.
 pub const MAX_PROOF_BYTES: usize = 64 << 20;
 
 /// A proof, or a page of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptProof {
     version: u64,
-    /// On the first page only.
+    /// The genesis of the chain. Only the first page has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     genesis: Option<ClaimedGenesis>,
-    /// On the first page only.
+    /// The trie paths to the transaction and its receipt. Only the first page has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     inclusion: Option<Inclusion>,
-    /// The blocks that begin epochs, the receipt's block and the trusted block, ascending.
+    /// The blocks that begin epochs, the receipt's block and the trusted block, in ascending order.
     blocks: Vec<LightBlock>,
-    /// Consecutive headers from the trusted block downwards.
+    /// Consecutive RLP headers from the trusted block downwards.
     headers: Vec<Bytes>,
     /// The query for the next page, unless this is the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<ProofQuery>,
 }
 
+/// The genesis as a proof states it, before it is compared with anything trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ClaimedGenesis {
     document: GenesisExcerpt,
-    /// The genesis hash does not authenticate this without the accounts. A wrong one only breaks the link from the first block.
+    /// State root of the genesis block. The excerpt omits the accounts, so the genesis hash does
+    /// not authenticate this root. A wrong root only breaks the first block's link to its parent.
     state_root: B256,
 }
 
-/// Trie paths from the root on. The last node of each holds the value.
+/// Proves that a transaction and its receipt are in a block. Each path lists the trie nodes from
+/// the root to the leaf that holds the value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Inclusion {
     height: Height,
+    /// Index of the transaction in the block.
     index: u32,
+    /// Path to the transaction.
     transaction: Vec<Bytes>,
+    /// Path to its receipt.
     receipt: Vec<Bytes>,
-    /// Receipts hold cumulative gas, so the gas of one transaction takes two of them. Empty at index 0.
+    /// Path to the previous receipt; empty at index 0. Receipts hold cumulative gas, so two are
+    /// needed to compute the gas of one transaction.
     previous_receipt: Vec<Bytes>,
 }
 
 /// A [`RawBlock`] without its transactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct LightBlock {
+    /// The epoch records that took effect directly below the block, each in borsh.
     records: Vec<Bytes>,
+    /// The block in RLP, with an empty list of transactions.
     block: Bytes,
+    /// The proof of finality, in borsh.
     proof: Bytes,
 }
 
@@ -80,23 +94,25 @@ impl ReceiptProof {
     /// Reads a proof without verifying it.
     ///
     /// # Errors
-    /// When the text is too long, is no proof, or has an unknown version.
+    /// If the text is too long, is not a proof, or has an unknown version.
     pub fn parse(text: &[u8]) -> Result<Self, ProofError> {
         #[derive(Deserialize)]
         #[serde(expecting = "a JSON object")]
         struct Versioned {
             version: u64,
         }
+
         if text.len() > MAX_PROOF_BYTES {
             return Err(ProofError::TooLarge);
         }
-        match json::from_slice::<Versioned>(text)
-            .map_err(ProofError::malformed)?
-            .version
-        {
-            VERSION => json::from_slice(text).map_err(ProofError::malformed),
-            other => Err(ProofError::Version(other)),
+
+        // Read the version alone first, so that a newer format is not reported as malformed.
+        let Versioned { version } =
+            json::from_slice::<Versioned>(text).map_err(ProofError::malformed)?;
+        if version != VERSION {
+            return Err(ProofError::Version(version));
         }
+        json::from_slice(text).map_err(ProofError::malformed)
     }
 
     /// Appends the next page.
@@ -106,51 +122,54 @@ impl ReceiptProof {
         self.next = page.next;
     }
 
-    /// Returns the genesis hash that the proof claims. Verifying against it shows only that the proof is consistent.
+    /// Returns the genesis hash that the proof itself states. Verifying against that hash shows
+    /// only that the proof is consistent, not that it comes from the right chain.
     pub fn claimed_genesis(&self) -> Option<Hash> {
         self.genesis.as_ref()?.document.hash()
     }
 }
 
 impl LightBlock {
+    /// Strips the transactions from a block, and encodes the rest.
     fn encode(raw: &RawBlock) -> Result<Self, BlockError> {
-        fn encoded(value: &impl borsh::BorshSerialize) -> Bytes {
+        fn to_borsh(value: &impl borsh::BorshSerialize) -> Bytes {
             borsh::to_vec(value)
                 .expect("writing to a Vec does not fail")
                 .into()
         }
+
+        let records = raw.records.iter().map(|signed| to_borsh(&**signed));
+        let without_transactions = Block::decode_with(&raw.block, |_| Ok(Vec::new()))?;
         Ok(Self {
-            records: raw
-                .records
-                .iter()
-                .map(|signed| encoded(&**signed))
-                .collect(),
-            block: Block::decode_with(&raw.block, |_| Ok(Vec::new()))?
-                .encode()
-                .into(),
-            proof: encoded(&raw.proof),
+            records: records.collect(),
+            block: without_transactions.encode().into(),
+            proof: to_borsh(&raw.proof),
         })
     }
 
+    /// Decodes the block, its records and its proof. Refuses a block that has transactions.
     fn decode(&self) -> Result<(RawBlock, Block), ProofError> {
         let records = self
             .records
             .iter()
-            .map(|bytes| borsh::from_slice(bytes).map(Arc::new));
+            .map(|bytes| borsh::from_slice(bytes).map(Arc::new))
+            .collect::<Result<_, _>>()
+            .map_err(ProofError::malformed)?;
         let raw = RawBlock {
-            records: records
-                .collect::<Result<_, _>>()
-                .map_err(ProofError::malformed)?,
+            records,
             block: self.block.clone(),
             proof: borsh::from_slice(&self.proof).map_err(ProofError::malformed)?,
         };
+
         let block = Block::decode_with(&self.block, |transactions| {
-            transactions
-                .is_empty()
-                .then(Vec::new)
-                .ok_or(BlockError::OtherBody)
-        });
-        Ok((raw, block.map_err(ProofError::malformed)?))
+            if transactions.is_empty() {
+                Ok(Vec::new())
+            } else {
+                Err(BlockError::OtherBody)
+            }
+        })
+        .map_err(ProofError::malformed)?;
+        Ok((raw, block))
     }
 
     fn size(&self) -> usize {

@@ -1,4 +1,4 @@
-//! Recovery and forced records on disk, and what is staged for the next.
+//! The files that hold the recovery and forced records, and the draft that is staged for the next.
 //!
 //! ```text
 //! epochs/<number, 20 digits>   magic 8 | crc32c 4 | borsh of the signed record
@@ -6,9 +6,9 @@
 //! reached                      magic 8 | crc32c 4 | epoch and height of a checkpoint that was ahead of the block log
 //! ```
 //!
-//! Each file is replaced as a whole, and durable when the call returns. A record that cannot be read any
-//! more comes back from the block log when its blocks are replayed, or from peers; a staging record that
-//! cannot be read is a promise that this node cannot keep, and ends the process.
+//! Each file is replaced atomically, and is durable when the call returns. A damaged record is
+//! restored from the block log when its blocks are replayed, or from peers. A damaged draft ends
+//! the process, because this node has promised to keep that draft.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,11 +33,16 @@ const RECORD_MAGIC: &[u8; 8] = b"AXEPOCH1";
 const STAGED_MAGIC: &[u8; 8] = b"AXSTAGE1";
 const REACHED_MAGIC: &[u8; 8] = b"AXREACH1";
 const REACHED_FILE: &str = "reached";
-const FRAME_BYTES: usize = 12;
-/// Largest staging record: a block, a draft, and their frame.
+/// Size of the magic number and the checksum at the start of each file.
+const HEADER_BYTES: usize = 12;
+/// Size limit of a staged draft: a block, the draft, and room for the ballot and the encoding.
 const MAX_STAGED_BYTES: usize = MAX_ENCODED_BYTES + MAX_RECORD_BYTES + (1 << 10);
 
-fn write<T: BorshSerialize>(path: &Path, magic: &[u8; 8], value: &T) -> Result<(), FileError> {
+fn write_checksummed<T: BorshSerialize>(
+    path: &Path,
+    magic: &[u8; 8],
+    value: &T,
+) -> Result<(), FileError> {
     let payload = borsh::to_vec(value).expect("writing to a Vec does not fail");
     let mut bytes = magic.to_vec();
     bytes.extend_from_slice(&crc32c::crc32c(&payload).to_le_bytes());
@@ -45,51 +50,50 @@ fn write<T: BorshSerialize>(path: &Path, magic: &[u8; 8], value: &T) -> Result<(
     write_atomic(path, &bytes)
 }
 
-/// Reads a file; `None` when there is none. The inner error describes damaged contents.
-fn read<T>(
+/// Reads a file; `None` if it does not exist. The inner error means that its contents are damaged.
+fn read_checksummed<T>(
     path: &Path,
     magic: &[u8; 8],
     max_bytes: usize,
     decode: fn(&[u8]) -> io::Result<T>,
 ) -> Result<Option<io::Result<T>>, FileError> {
-    let Some(bytes) = read_if_there(path, (max_bytes + FRAME_BYTES) as u64)? else {
+    let Some(bytes) = read_if_there(path, (max_bytes + HEADER_BYTES) as u64)? else {
         return Ok(None);
     };
-    let payload = bytes
+
+    let checksum_and_payload = bytes
         .strip_prefix(magic)
-        .and_then(|rest| rest.split_first_chunk::<4>())
-        .filter(|(crc, payload)| **crc == crc32c::crc32c(payload).to_le_bytes())
-        .map(|(_, payload)| payload);
-    Ok(Some(match payload {
-        Some(payload) => decode(payload),
-        None => Err(invalid("checksum mismatch")),
-    }))
+        .and_then(|rest| rest.split_first_chunk::<4>());
+    let contents = match checksum_and_payload {
+        Some((checksum, payload)) if *checksum == crc32c::crc32c(payload).to_le_bytes() => {
+            decode(payload)
+        }
+        _ => Err(invalid_data("checksum mismatch")),
+    };
+    Ok(Some(contents))
 }
 
-fn invalid(why: &'static str) -> io::Error {
+fn invalid_data(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Returns the highest checkpoint that release 0.5 discarded because the block log had lost its blocks.
+/// Returns the epoch and height of the highest checkpoint that release 0.5 discarded because the
+/// block log had lost its blocks. Both are zero if the file is missing or damaged.
 pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
-    let found = read(
-        &dir.join(REACHED_FILE),
-        REACHED_MAGIC,
-        16,
-        borsh::from_slice,
-    )?;
-    Ok(found.and_then(Result::ok).unwrap_or_default())
+    let path = dir.join(REACHED_FILE);
+    let contents = read_checksummed(&path, REACHED_MAGIC, 16, borsh::from_slice)?;
+    Ok(contents.and_then(Result::ok).unwrap_or_default())
 }
 
-/// All recovery and forced records of the chain, one for each recovery. Only their positions and the
+/// All recovery and forced records of the chain, one for each recovery. Only an index and the
 /// newest record are kept in memory.
 #[derive(Debug)]
 pub(super) struct RecordStore {
     dir: PathBuf,
-    /// By base and number.
+    /// The base height and the epoch of each stored record.
     known: BTreeSet<(Height, Epoch)>,
     access: Access,
-    /// Records that read-only access has restored from blocks.
+    /// Records that were added with read-only access, and so exist only in memory.
     unwritten: BTreeMap<Epoch, Arc<SignedRecord>>,
     newest: Option<Arc<SignedRecord>>,
 }
@@ -107,86 +111,102 @@ impl RecordStore {
         if !dir.exists() {
             return Ok(store);
         }
+
         for entry in fs::read_dir(dir).at("list", dir)? {
             let entry = entry.at("list", dir)?;
-            let number = entry.file_name().to_str().and_then(number_of);
-            // Files with other names are left by interrupted writes.
-            let Some(number) = number else { continue };
-            if let Some(signed) = store.read(number)? {
-                store.note(Arc::new(signed));
+
+            // Skip files with other names, which interrupted writes leave behind.
+            let Some(epoch) = entry.file_name().to_str().and_then(number_of) else {
+                continue;
+            };
+            if let Some(signed) = store.read(epoch)? {
+                store.add_to_index(Arc::new(signed));
             }
         }
         Ok(store)
     }
 
-    fn path(&self, number: Epoch) -> PathBuf {
-        self.dir.join(format!("{:020}", number.0))
+    fn path(&self, epoch: Epoch) -> PathBuf {
+        self.dir.join(format!("{:020}", epoch.0))
     }
 
-    fn read(&self, number: Epoch) -> Result<Option<SignedRecord>, StorageError> {
-        if let Some(signed) = self.unwritten.get(&number) {
+    /// Reads the record of an epoch. A damaged record is logged, and treated as missing.
+    fn read(&self, epoch: Epoch) -> Result<Option<SignedRecord>, StorageError> {
+        if let Some(signed) = self.unwritten.get(&epoch) {
             return Ok(Some(SignedRecord::clone(signed)));
         }
-        let path = self.path(number);
-        let found = read(&path, RECORD_MAGIC, MAX_RECORD_BYTES, legacy::decode_record)?;
-        let why = match found {
+
+        let path = self.path(epoch);
+        let contents =
+            read_checksummed(&path, RECORD_MAGIC, MAX_RECORD_BYTES, legacy::decode_record)?;
+        let why = match contents {
             None => return Ok(None),
-            Some(Ok(signed)) if signed.record.number == number => return Ok(Some(signed)),
-            Some(Ok(_)) => invalid("it belongs to another epoch"),
+            Some(Ok(signed)) if signed.record.number == epoch => return Ok(Some(signed)),
+            Some(Ok(_)) => invalid_data("it belongs to another epoch"),
             Some(Err(why)) => why,
         };
-        tracing::error!(path = %path.display(), %why, "an epoch record is damaged; restoring it from the block log or from peers");
+
+        tracing::error!(
+            path = %path.display(), %why,
+            "an epoch record is damaged; restoring it from the block log or from peers"
+        );
         Ok(None)
     }
 
-    fn note(&mut self, signed: Arc<SignedRecord>) {
-        let number = signed.record.number;
-        self.known.insert((signed.record.base_height, number));
-        if self
+    fn add_to_index(&mut self, signed: Arc<SignedRecord>) {
+        let epoch = signed.record.number;
+        self.known.insert((signed.record.base_height, epoch));
+
+        let is_newest = self
             .newest
             .as_ref()
-            .is_none_or(|n| n.record.number <= number)
-        {
+            .is_none_or(|newest| newest.record.number <= epoch);
+        if is_newest {
             self.newest = Some(signed);
         }
     }
 
-    /// Keeps a record, durably.
+    /// Stores a record durably, or only in memory if access is read-only.
     pub(super) fn put(&mut self, signed: &Arc<SignedRecord>) -> Result<(), StorageError> {
-        let number = signed.record.number;
+        let epoch = signed.record.number;
         match self.access {
-            Access::ReadWrite => write(&self.path(number), RECORD_MAGIC, &**signed)?,
-            Access::ReadOnly => drop(self.unwritten.insert(number, Arc::clone(signed))),
+            Access::ReadWrite => write_checksummed(&self.path(epoch), RECORD_MAGIC, &**signed)?,
+            Access::ReadOnly => {
+                self.unwritten.insert(epoch, Arc::clone(signed));
+            }
         }
-        self.note(Arc::clone(signed));
+
+        self.add_to_index(Arc::clone(signed));
         Ok(())
     }
 
-    /// Keeps a record that the block log holds, if it is not there.
+    /// Stores a record that came with a block, unless it is stored already.
     pub(super) fn put_if_absent(&mut self, signed: &SignedRecord) -> Result<(), StorageError> {
-        let place = (signed.record.base_height, signed.record.number);
-        if self.known.contains(&place) {
+        let key = (signed.record.base_height, signed.record.number);
+        if self.known.contains(&key) {
             return Ok(());
         }
         self.put(&Arc::new(signed.clone()))
     }
 
-    /// The records with their base at this height in the order in which they took force; no more bytes
-    /// than `max_bytes`, but one at least.
+    /// Returns the records with this base, in the order in which they took effect. Stops at a
+    /// damaged record, and before `max_bytes` are exceeded. The first record may exceed that limit.
     pub(super) fn at(
         &self,
         base: Height,
         max_bytes: usize,
     ) -> Result<Vec<Arc<SignedRecord>>, StorageError> {
         let mut records: Vec<Arc<SignedRecord>> = Vec::new();
-        let mut bytes = 0;
-        let range = (base, Epoch(0))..=(base, Epoch(u64::MAX));
-        for (_, number) in self.known.range(range) {
-            let Some(signed) = self.read(*number)? else {
+        let mut total_bytes = 0;
+
+        let keys_with_base = (base, Epoch(0))..=(base, Epoch(u64::MAX));
+        for (_, epoch) in self.known.range(keys_with_base) {
+            let Some(signed) = self.read(*epoch)? else {
                 break;
             };
-            bytes += signed.size();
-            if bytes > max_bytes && !records.is_empty() {
+
+            total_bytes += signed.size();
+            if total_bytes > max_bytes && !records.is_empty() {
                 break;
             }
             records.push(Arc::new(signed));
@@ -194,25 +214,32 @@ impl RecordStore {
         Ok(records)
     }
 
-    /// Returns the records whose base is at this height or above, in the order in which they took force.
+    /// Returns the records whose base is at this height or above, in the order in which they took
+    /// effect. Skips damaged records.
     pub(super) fn since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        let known = self.known.range((base, Epoch(0))..);
-        known
-            .filter_map(|(_, number)| self.read(*number).transpose())
+        self.known
+            .range((base, Epoch(0))..)
+            .filter_map(|(_, epoch)| self.read(*epoch).transpose())
             .collect()
     }
 
-    /// The newest record.
+    /// Returns the record with the highest epoch.
     pub(super) fn newest(&self) -> Option<Arc<SignedRecord>> {
         self.newest.clone()
     }
 }
 
-fn number_of(name: &str) -> Option<Epoch> {
-    let digits = name.len() == 20 && name.bytes().all(|b| b.is_ascii_digit());
-    digits.then(|| name.parse().ok().map(Epoch)).flatten()
+/// Returns the epoch whose record has this file name; `None` for the name of any other file.
+fn number_of(file_name: &str) -> Option<Epoch> {
+    let is_twenty_digits =
+        file_name.len() == 20 && file_name.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_twenty_digits {
+        return None;
+    }
+    file_name.parse().ok().map(Epoch)
 }
 
+/// The contents of the file that holds the staged draft.
 #[derive(BorshSerialize, BorshDeserialize)]
 struct StagedFile {
     ballot: Ballot,
@@ -231,7 +258,7 @@ pub(super) struct Staging {
 impl Staging {
     pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
         let decode = StagedFile::try_from_slice;
-        let staged = match read(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
+        let staged = match read_checksummed(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
             Some(Ok(file)) => Some(Arc::new(Staged {
                 ballot: file.ballot,
@@ -243,6 +270,7 @@ impl Staging {
                 return Err(StorageError::fatal(FatalFault::Staged { path, source }));
             }
         };
+
         Ok(Self {
             path: path.to_owned(),
             staged,
@@ -254,7 +282,7 @@ impl Staging {
         self.staged.clone()
     }
 
-    /// Takes the place of what was staged before.
+    /// Stores a draft durably, replacing the one that was staged before.
     pub(super) fn put(&mut self, staged: Staged) -> Result<(), StorageError> {
         let file = StagedFile {
             ballot: staged.ballot,
@@ -262,7 +290,7 @@ impl Staging {
             block: staged.block.as_ref().map(|block| block.to_vec()),
         };
         self.access
-            .change(|| write(&self.path, STAGED_MAGIC, &file))?;
+            .change(|| write_checksummed(&self.path, STAGED_MAGIC, &file))?;
         self.staged = Some(Arc::new(staged));
         Ok(())
     }
@@ -281,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_records_are_numbers_of_twenty_digits() {
+    fn only_file_names_of_twenty_digits_are_parsed_as_epochs() {
         assert_eq!(number_of("00000000000000000007"), Some(Epoch(7)));
         for name in ["7", "0000000000000000000x", "00000000000000000007.tmp"] {
             assert_eq!(number_of(name), None, "{name}");

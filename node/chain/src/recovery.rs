@@ -1,20 +1,20 @@
-//! Recovery and forced epochs on the chain: staging what a draft hands over, and putting records into
-//! force.
+//! Stages the drafts of recovery and forced records, and activates the signed records.
 //!
-//! A record takes force between two blocks: above its base, which is the head already or a block that
-//! it adopts. [`place`](axolotl_common::recovery::validation) determines its position and checks that it
-//! is valid there.
+//! Such a record takes effect between two blocks, above its *base*. The base is either the head, or
+//! a block directly above the head that the record *adopts*: the record then makes that block final
+//! instead of a commit certificate. The [validation](axolotl_common::recovery::validation) decides
+//! whether a record is valid on this chain.
 //!
-//! # What is durable when
+//! # Crash safety
 //!
-//! | step | what a crash after it leaves |
+//! Activating a record takes these steps, in order:
+//!
+//! | step | after a crash that follows it |
 //! |---|---|
-//! | the adopted block is in the block log, with the record as its proof, synced | all that is needed |
-//! | the record is in the store of records | the same; without an adopted block this comes first |
-//! | head and validators are visible | |
-//! | what was staged is removed | at the next start, if not now |
-//!
-//! When the chain is opened, the store of records and the tip are completed from the block log.
+//! | the adopted block, if any, is logged with the record as its proof, and synced | the next start restores the record from the block log |
+//! | the record is written to the record store | the next start activates the record |
+//! | the new head and validators become visible | the next start also removes the staged draft |
+//! | the staged draft is removed | nothing remains to be done |
 
 use std::sync::Arc;
 
@@ -37,21 +37,21 @@ use super::{
 /// Why a record was not activated, or a draft not staged. The chain is unchanged.
 pub type RecordError = RecordValidationError<StorageError>;
 
-/// What a node has staged for a record that is not signed yet.
+/// The draft of a record that is not signed yet, as this node has staged it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Staged {
-    /// The ballot of the order that it obeyed.
+    /// The ballot of the recovery attempt that had the draft staged.
     pub ballot: Ballot,
-    /// The record, but for signature and acknowledgements.
+    /// The record, without its signature and acknowledgements.
     pub draft: EpochRecord,
-    /// The block that it adopts, if this node's chain does not hold it anyway.
+    /// The encoded block that the draft adopts, unless this node's chain already holds it.
     pub block: Option<Bytes>,
 }
 
 /// The result of activating a record.
 #[derive(Clone, Debug)]
 pub enum Activated {
-    /// The record has just taken effect. `Head.validators` are its validators; the height is unchanged
+    /// The record has just taken effect, and the head has its validators. The height is unchanged
     /// unless the record adopted a block.
     Now {
         /// The adopted block, now final and visible.
@@ -67,18 +67,21 @@ impl From<StorageError> for RecordError {
     }
 }
 
-/// Stages and activates recovery and forced records. Returned by [`Chain::recovery`](crate::Chain::recovery).
+/// Stages and activates recovery and forced records. Returned by
+/// [`Chain::recovery`](crate::Chain::recovery).
 #[derive(Clone, Copy, Debug)]
 pub struct RecoveryRecords<'a> {
     pub(super) inner: &'a Inner,
 }
 
 impl RecoveryRecords<'_> {
-    /// Puts a recovery or forced record into force. `block` is the encoded block that it adopts, if the
-    /// caller has it; else the staged one is used. Everything appended is published first; the record
-    /// (and the adopted block) is durable before the head shows it, and what was staged is cleared after.
+    /// Puts a recovery or forced record into force. `block` is the encoded block that the record
+    /// adopts, if the caller has it; otherwise the staged block is used.
     ///
-    /// Called on the thread that appends.
+    /// All appended blocks are published first. The record and the adopted block are durable before
+    /// the head shows them, and the staged draft is removed last.
+    ///
+    /// Must be called on the thread that appends.
     ///
     /// # Errors
     /// See [`RecordError`].
@@ -95,12 +98,12 @@ impl RecoveryRecords<'_> {
         result
     }
 
-    /// Keeps a draft and the block that it adopts, durably when this returns; neither in the block log,
-    /// nor in the state, nor visible. Takes the place of one of a lower or equal ballot. `block` is
-    /// needed only when the base is above the head. That the ballot is not below one promised is for the
-    /// caller to check.
+    /// Stores a draft and the block that it adopts durably, replacing a draft of a lower or equal
+    /// ballot. The block is not logged, applied or visible. It is needed only if the draft's base
+    /// is above the head.
     ///
-    /// Called on the thread that appends.
+    /// The caller must check that this node has not promised a higher ballot. Must be called on the
+    /// thread that appends.
     ///
     /// # Errors
     /// See [`RecordError`].
@@ -118,18 +121,18 @@ impl RecoveryRecords<'_> {
         result
     }
 
-    /// Returns the staged draft; it survives a restart, until a record is in force.
+    /// Returns the staged draft. It survives restarts until a record takes effect.
     pub fn staged(&self) -> Option<Arc<Staged>> {
         self.inner.staging.lock().get()
     }
 
-    /// The newest recovery or forced record of this chain.
+    /// Returns the newest recovery or forced record of this chain.
     pub fn newest_record(&self) -> Option<Arc<SignedRecord>> {
         self.inner.records.lock().newest()
     }
 
-    /// Returns the stored recovery, forced and restart records whose base is at this height or above. After a lost tail, some are not
-    /// in force yet.
+    /// Returns the stored recovery, forced and restart records whose base is at this height or
+    /// above. If the block log has lost its tail, some of them may not be in force yet.
     ///
     /// # Errors
     /// When the disk fails.
@@ -137,38 +140,44 @@ impl RecoveryRecords<'_> {
         self.inner.records.lock().since(base)
     }
 
-    /// Shows the chain up to its tip as the checks of records see it.
-    pub fn with_view<T>(&self, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
-        self.with_view_at(&self.inner.tip(), look)
+    /// Calls `inspect` with the view of the chain at its tip against which records are validated.
+    pub fn with_view<T>(&self, inspect: impl FnOnce(&ChainView<'_>) -> T) -> T {
+        self.with_view_at(&self.inner.tip(), inspect)
     }
 
     fn try_activate(
         &self,
         signed: &SignedRecord,
-        given: Option<&[u8]>,
+        given_block: Option<&[u8]>,
     ) -> Result<Activated, RecordError> {
         let record = &signed.record;
         self.inner.publish()?;
-        let tip_moves = self.inner.tip_lock.write();
+        let tip_guard = self.inner.tip_lock.write();
         let tip = self.inner.tip();
-        let base = record.handover.as_ref().map(|handover| handover.base);
+
+        // The staged block can serve only if it was staged for the same base block.
+        let base_hash = record.handover.as_ref().map(|handover| handover.base);
         let staged = self.inner.staging.lock().get();
-        let staged = staged.as_ref().and_then(|staged| {
-            let same = staged.draft.handover.as_ref().map(|h| h.base) == base;
-            let block = staged.block.as_ref().filter(|_| same)?;
-            Some(&block[..])
+        let staged_block = staged.as_ref().and_then(|staged| {
+            let staged_base_hash = staged.draft.handover.as_ref().map(|handover| handover.base);
+            let block = staged.block.as_ref()?;
+            (staged_base_hash == base_hash).then_some(&block[..])
         });
-        let placed = self.with_view_at(&tip, |view| {
-            let ledger = Ledger { chain: self.inner };
-            validate_record(view, signed, given.or(staged), &ledger)
+
+        let validated = self.with_view_at(&tip, |view| {
+            let executor = AdoptedBlockExecutor { chain: self.inner };
+            validate_record(view, signed, given_block.or(staged_block), &executor)
         })?;
-        let Some(placed) = placed else {
+        let Some(validated) = validated else {
             return Ok(Activated::Before);
         };
+
         let signed = Arc::new(signed.clone());
-        let adopts = placed.adopted_block.is_some();
-        match placed.adopted_block {
+        let adopts_block = validated.adopted_block.is_some();
+        match validated.adopted_block {
             Some(executed) => {
+                // Make the block durable before the record. After a crash, the record can be
+                // restored from the block's proof, but not the block from the record.
                 let proof = BlockProof::Record(Box::new((*signed).clone()));
                 self.inner.log(&executed, &proof)?;
                 self.inner.blocks.sync().map_err(StorageError::from)?;
@@ -181,34 +190,42 @@ impl RecoveryRecords<'_> {
                     .set_tip(tip.under(&self.inner.spec, Arc::clone(&signed)));
             }
         }
-        drop(tip_moves);
+        drop(tip_guard);
+
         tracing::warn!(
             epoch = %record.number, kind = ?record.kind, base = %record.base_height,
-            block = ?base, adopted = adopts,
+            block = ?base_hash, adopted = adopts_block,
             "a record that was not decided by consensus is now in force"
         );
         self.inner.publish()?;
         self.inner.staging.lock().clear()?;
-        let adopted = adopts.then(|| self.inner.cache.lock().get(record.base_height.0));
-        Ok(Activated::Now {
-            adopted: adopted.flatten(),
-        })
+
+        // Applying the adopted block has put it into the cache.
+        let adopted = if adopts_block {
+            self.inner.cache.lock().get(record.base_height.0)
+        } else {
+            None
+        };
+        Ok(Activated::Now { adopted })
     }
 
     fn try_stage(
         &self,
         ballot: Ballot,
         draft: &EpochRecord,
-        given: Option<&[u8]>,
+        given_block: Option<&[u8]>,
     ) -> Result<(), RecordError> {
         self.inner.publish()?;
-        let staged = self.inner.staging.lock().get().map(|staged| staged.ballot);
-        let _tip_stays = self.inner.tip_lock.read();
-        let placed = self.with_view_at(&self.inner.tip(), |view| {
-            let ledger = Ledger { chain: self.inner };
-            validate_draft(view, (ballot, staged), draft, given, &ledger)
+        let staged_ballot = self.inner.staging.lock().get().map(|staged| staged.ballot);
+
+        let _tip_guard = self.inner.tip_lock.read();
+        let validated = self.with_view_at(&self.inner.tip(), |view| {
+            let executor = AdoptedBlockExecutor { chain: self.inner };
+            validate_draft(view, (ballot, staged_ballot), draft, given_block, &executor)
         })?;
-        let block = placed.adopted_block.map(|executed| executed.bytes);
+
+        // The block was executed only to validate it. Activating the record executes it again.
+        let block = validated.adopted_block.map(|executed| executed.bytes);
         Ok(self.inner.staging.lock().put(Staged {
             ballot,
             draft: draft.clone(),
@@ -216,33 +233,34 @@ impl RecoveryRecords<'_> {
         })?)
     }
 
-    /// Shows the chain up to `tip` as the placing of records sees it.
-    fn with_view_at<T>(&self, tip: &Tip, look: impl FnOnce(&ChainView<'_>) -> T) -> T {
-        let block_at = |height| {
+    /// Calls `inspect` with the view of the chain at `tip` against which records are validated.
+    fn with_view_at<T>(&self, tip: &Tip, inspect: impl FnOnce(&ChainView<'_>) -> T) -> T {
+        let block_hash_at = |height| {
             let block = self.inner.raw_block(height).ok().flatten();
             block.and_then(|raw| raw.proof.block())
         };
-        look(&tip.view(&self.inner.spec, &block_at))
+        inspect(&tip.view(&self.inner.spec, &block_hash_at))
     }
 }
 
-/// Executes what a record adopts on the tip.
-struct Ledger<'a> {
+/// Executes the block that a record adopts, on the tip.
+struct AdoptedBlockExecutor<'a> {
     chain: &'a Inner,
 }
 
-impl CheckDraft for Ledger<'_> {}
+impl CheckDraft for AdoptedBlockExecutor<'_> {}
 
-impl ExecuteAdopted for Ledger<'_> {
+impl ExecuteAdopted for AdoptedBlockExecutor<'_> {
     type Executed = ExecutedBlock;
     type Error = StorageError;
 
     fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
-        // The limit of its height is checked when it is executed.
+        // Apply only the size limit that holds at all heights. Execution checks the exact one.
         let ceiling = self.chain.spec.block_bytes_ceiling();
         if block.len() > axolotl_ledger::params::max_encoded_bytes(ceiling) {
             return Err(BlockFault::Size(block.len()));
         }
+
         let header = read_header(block).map_err(undecodable)?;
         Ok(Hash(header.hash_slow().0))
     }
@@ -250,8 +268,9 @@ impl ExecuteAdopted for Ledger<'_> {
     fn execute(&self, block: &[u8]) -> Result<ExecutedAdoptedBlock<ExecutedBlock>, RecordError> {
         let spec = &self.chain.spec;
         let block = Block::decode(block, spec.chain.id, &|_| None).map_err(undecodable)?;
-        let executed = self.chain.execute(block, &Unlimited);
-        let executed = executed.map_err(|error| match error {
+
+        let result = self.chain.execute(block, &Unlimited);
+        let executed = result.map_err(|error| match error {
             ExecutionError::Invalid(why) => BlockFault::Invalid {
                 detail: why.to_string(),
             }
@@ -262,10 +281,11 @@ impl ExecuteAdopted for Ledger<'_> {
                 RecordError::Storage(StorageError::fatal(FatalFault::Interrupted))
             }
         })?;
-        let carries = epochs::planned(spec, &executed.block);
+
+        let planned_set = epochs::planned(spec, &executed.block);
         Ok(ExecutedAdoptedBlock {
             executed,
-            planned_set: carries,
+            planned_set,
         })
     }
 }

@@ -1,7 +1,8 @@
-//! Replaces a damaged block at or below the head by a good copy.
+//! Replaces a damaged block at or below the head with an intact one from another source.
 //!
-//! The state store's index says which block belongs at a height, and the last block that began an epoch says who may prove it. So a
-//! repair reads no other block, however old the chain is.
+//! The state store's index says which block belongs at a height, and the last block that began an
+//! epoch says which validators may prove it. So a repair need not walk the chain, however old the
+//! block is.
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
@@ -22,27 +23,27 @@ use super::{
     inner::{damaged, receipts_of},
 };
 
-/// Most records that one search for a block without receipts reads.
-const SEARCHED_BLOCKS: usize = 4_096;
+/// Limit on the log records that one search for a block without receipts reads.
+const MAX_SEARCHED_BLOCKS: usize = 4_096;
 
-/// A block as peers gave it, unchecked.
+/// A block with its proof and results, as a peer or a backup supplies it: not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
     /// The encoded block.
     pub block: Bytes,
-    /// Proof that it is final.
+    /// Proof that the block is final.
     pub proof: BlockProof,
-    /// Its receipts, as [`Chain::raw_receipts`] returns them; `None` when no peer has them.
+    /// The receipts, as [`Chain::raw_receipts`] returns them; `None` if no source has them.
     pub receipts: Option<Bytes>,
-    /// Its encoded [`failures`], if it has some and a peer knows them.
+    /// The encoded [`failures`], if the block has any and a source knows them.
     pub failures: Option<Vec<u8>>,
 }
 
 impl Replacement {
-    /// Reads a block as it is passed to another node; `None` if it is not here.
+    /// Reads a block to pass it to another node. Returns `None` if the log lacks the block.
     ///
     /// # Errors
-    /// When its record is damaged, or the log fails.
+    /// If the block's record is damaged, or the log fails.
     pub fn read(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
         Self::from_log(&chain.inner.blocks, height)
     }
@@ -51,63 +52,77 @@ impl Replacement {
         let Some(record) = log.read(height)? else {
             return Ok(None);
         };
+
+        let proof = record.proof().map_err(|why| damaged(&record, why))?;
         let receipts = record.encoded_receipts().unwrap_or_default();
+        let failures = if receipts.is_empty() {
+            None
+        } else {
+            log.failures(height)?
+        };
+
         Ok(Some(Self {
             block: record.block().to_vec().into(),
-            proof: record.proof().map_err(|why| damaged(&record, why))?,
+            proof,
             receipts: (!record.lacks_receipts()).then(|| receipts.to_vec().into()),
-            failures: match receipts.is_empty() {
-                true => None,
-                false => log.failures(height)?,
-            },
+            failures,
         }))
     }
 
-    /// Reads and checks the receipts, and adds the failures if they fit.
+    /// Decodes the receipts, verifies them against `block`, and attaches the failures if those
+    /// match. Returns `None` if the block has transactions, but came without receipts.
     pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
         let mut receipts = receipts_of(block, self.receipts.as_ref())?;
         if block.transactions.is_empty() {
             return Ok(Some(Vec::new()));
         }
-        if let (Some(receipts), Some(encoded)) = (&mut receipts, &self.failures) {
-            failures::attach(receipts, encoded);
+
+        if let Some(receipts) = &mut receipts
+            && let Some(encoded_failures) = &self.failures
+        {
+            failures::attach(receipts, encoded_failures);
         }
         Ok(receipts)
     }
 }
 
-/// Tracks damage in the block log and the state store, and repairs blocks. Returned by [`Chain::repairs`].
+/// Tracks damage in the block log and the state store, and repairs blocks. Returned by
+/// [`Chain::repairs`].
 #[derive(Clone, Copy, Debug)]
 pub struct Repairs<'a> {
     pub(super) chain: &'a Chain,
 }
 
 impl Repairs<'_> {
-    /// Subscribes to the heights of blocks that were found damaged and have not been repaired yet.
+    /// Subscribes to the heights of blocks that were found damaged and are not repaired yet.
     pub fn damaged(&self) -> watch::Receiver<BTreeSet<Height>> {
         self.chain.inner.damaged.subscribe()
     }
 
-    /// Notes that a block was found damaged or lost.
+    /// Records the current time as that at which a block was last found damaged or lost.
     pub fn note_damage_found(&self) {
         self.chain.inner.note_damage_found();
     }
 
-    /// Returns when that last happened in this process, even if the block is repaired by now.
+    /// Returns when this process last found a damaged or lost block, even one that is now repaired.
     pub fn damage_found(&self) -> Option<Instant> {
         *self.chain.inner.damage_found.lock()
     }
 
-    /// Adds the receipts to a copy of a block, by executing it without a time limit: the caller has verified that it is final.
-    /// Returns `None` if that fails, as it does when the state below the block is no longer kept.
+    /// Executes a block again to recreate its receipts. The caller must have verified that the
+    /// block is final, because it is executed without a time limit.
+    ///
+    /// Returns `None` if that fails, for example because the parent's state is no longer kept.
     pub fn with_receipts(&self, block: Bytes, proof: BlockProof) -> Option<Replacement> {
         let spec = self.chain.spec();
-        let state = self
-            .chain
-            .state(Height(proof.height().0.checked_sub(1)?))
-            .ok()?;
+        let parent_height = Height(proof.height().0.checked_sub(1)?);
+        let parent_state = self.chain.state(parent_height).ok()?;
+
         let decoded = Block::decode(&block, spec.chain.id, &|_| None).ok()?;
-        let receipts = reexecute_block(spec, &decoded, &*state).ok()?.receipts;
+        let receipts = reexecute_block(spec, &decoded, &*parent_state)
+            .ok()?
+            .receipts;
+
         Some(Replacement {
             block,
             proof,
@@ -116,29 +131,40 @@ impl Repairs<'_> {
         })
     }
 
-    /// Replaces the damaged record of a block.
+    /// Verifies `replacement`, and logs it instead of the damaged block at `height`.
     ///
     /// # Errors
-    /// [`StorageError::Repair`] when this is not that block of this chain, or not proven, and as
-    /// [`EpochHistory::validators_at`](crate::EpochHistory::validators_at). Nothing is changed then.
+    /// [`StorageError::Repair`] if it is not this chain's block at that height, or its proof is
+    /// invalid; and as [`EpochHistory::validators_at`](crate::EpochHistory::validators_at). Nothing
+    /// is changed then.
     pub fn repair(&self, height: Height, replacement: &Replacement) -> Result<(), StorageError> {
         self.chain.inner.check()?;
-        let repaired = self
-            .verified(height, replacement)
-            .and_then(|block| self.rewrite(&block, replacement));
-        self.chain.inner.keep_failure(repaired)
+        let result = self
+            .verify_replacement(height, replacement)
+            .and_then(|block| self.log_replacement(&block, replacement));
+        self.chain.inner.keep_failure(result)
     }
 
-    fn verified(&self, height: Height, replacement: &Replacement) -> Result<Block, StorageError> {
+    /// Verifies that `replacement` is this chain's final block at `height`, and returns it decoded.
+    /// Corrects the chain's oldest block if the replacement shows that it was too low.
+    fn verify_replacement(
+        &self,
+        height: Height,
+        replacement: &Replacement,
+    ) -> Result<Block, StorageError> {
         let refused = |why: RepairFault| StorageError::Repair { height, why };
-        let (spec, proof) = (self.chain.spec(), &replacement.proof);
+        let spec = self.chain.spec();
+        let proof = &replacement.proof;
         let block = Block::decode(&replacement.block, spec.chain.id, &|_| None)
-            .map_err(|e| refused(e.into()))?;
+            .map_err(|why| refused(why.into()))?;
         let hash = block.hash();
-        let indexed = self.chain.inner.layers.block(&hash)?;
-        // The index lacks a block that began an epoch until the blocks around it are fetched. Its proof is enough.
-        let is_expected = match indexed {
-            Some(known) => known == height.0,
+
+        // A block that the chain holds must be in the index. But state sync also logs the blocks
+        // that begin epochs, which are not indexed until backfill reaches them. For such a block
+        // the proof is enough.
+        let indexed_height = self.chain.inner.layers.block(&hash)?;
+        let is_expected = match indexed_height {
+            Some(indexed_height) => indexed_height == height.0,
             None => height < self.chain.oldest_block() || self.may_never_have_held(height)?,
         };
         if block.header.number != height.0 || !is_expected {
@@ -150,44 +176,51 @@ impl Repairs<'_> {
         if !has_body(&block) {
             return Err(refused(RepairFault::OtherBody));
         }
-        // The first block of a recovered epoch carries the record, whose own file may be lost too.
-        let validators = match block
-            .record()
-            .filter(|signed| indexed.is_some() && signed.record.kind.takes_effect_between_blocks())
-        {
-            Some(signed) => set_of(spec, &signed.record),
-            None => self.chain.epochs().validators_at(height)?,
+
+        // The first block after a recovery carries the record that names its validators. Use that
+        // record if the index vouches for the block, because the record's own file may be lost too.
+        let is_indexed = indexed_height.is_some();
+        let validators = match block.record() {
+            Some(signed) if is_indexed && signed.record.kind.takes_effect_between_blocks() => {
+                set_of(spec, &signed.record)
+            }
+            _ => self.chain.epochs().validators_at(height)?,
         };
         match proof {
             BlockProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, &validators)
                 .map_err(|why| refused(why.into()))?,
-            BlockProof::Record(signed)
-                if is_signed(spec, &validators, self.chain.sets().values(), signed) => {}
-            BlockProof::Record(_) => return Err(refused(RepairFault::OtherProof)),
+            BlockProof::Record(signed) => {
+                if !is_signed(spec, &validators, self.chain.sets().values(), signed) {
+                    return Err(refused(RepairFault::OtherProof));
+                }
+            }
         }
 
-        if indexed.is_none() && height >= self.chain.oldest_block() {
-            self.give_up_claim(height, hash)?;
+        // The block is final but not indexed, so the chain cannot have held it.
+        if !is_indexed && height >= self.chain.oldest_block() {
+            self.raise_oldest_block_above(height, hash)?;
         }
         Ok(block)
     }
 
-    /// Whether the log has no trace of a block below the head. Then the node's oldest block may be
-    /// wrong, and not the peer: a node that joined by state sync and lost its whole block log no
-    /// longer knows where its blocks began.
+    /// Returns whether `height` is below the head, and the log has no trace of its block.
+    ///
+    /// If the index then lacks a peer's block, this node's oldest block may be wrong rather than
+    /// the peer: a node that joined by state sync and lost its whole block log no longer knows
+    /// where its blocks began.
     fn may_never_have_held(&self, height: Height) -> Result<bool, StorageError> {
         Ok(height < self.chain.head().height() && !self.chain.inner.blocks.has(height)?)
     }
 
     /// Raises the oldest block above a final block that the index lacks, so that backfill fetches
-    /// and indexes the older ones.
+    /// and indexes that block and the older ones.
     ///
     /// # Errors
-    /// [`StorageError::Repair`] when the next block has another parent.
-    fn give_up_claim(&self, height: Height, hash: B256) -> Result<(), StorageError> {
-        // Without the next block the proof is enough, as it is below the oldest block. Backfill
-        // compares the hashes later.
+    /// [`StorageError::Repair`] if the next block has another parent.
+    fn raise_oldest_block_above(&self, height: Height, hash: B256) -> Result<(), StorageError> {
+        // If the child block is missing or damaged, the proof is enough, as for any block below the
+        // oldest one. Backfill compares the hashes later.
         let child = match self.chain.block(height.next()) {
             Err(StorageError::Damaged { .. }) => None,
             read => read?,
@@ -197,119 +230,145 @@ impl Repairs<'_> {
             return Err(StorageError::Repair { height, why });
         }
 
-        let _oldest_moves = self.chain.inner.oldest_moves.lock();
+        let _oldest_guard = self.chain.inner.oldest_moves.lock();
         let oldest = height.next().max(self.chain.oldest_block());
         tracing::debug!(%oldest, "this node never held the blocks below this one; backfilling them");
         Ok(self.chain.inner.blocks.set_oldest(oldest)?)
     }
 
-    fn rewrite(&self, block: &Block, replacement: &Replacement) -> Result<(), StorageError> {
-        let (inner, height, proof) = (
-            &self.chain.inner,
-            Height(block.header.number),
-            &replacement.proof,
-        );
-        let receipts = replacement
+    /// Verifies the receipts of an already verified block, and logs both instead of the damaged
+    /// record.
+    fn log_replacement(
+        &self,
+        block: &Block,
+        replacement: &Replacement,
+    ) -> Result<(), StorageError> {
+        let inner = &self.chain.inner;
+        let height = Height(block.header.number);
+        let proof = &replacement.proof;
+        let mut receipts = replacement
             .receipts_of(block)
             .map_err(|why| StorageError::Repair { height, why })?;
-        // Old blocks that are dropped meanwhile would take the damaged record along.
-        let _oldest_stays = inner.oldest_moves.lock();
-        let (marks, this) = (inner.blocks.marks(), BlockRanges::of(height, height));
-        // A record with a bad certificate has good receipts, perhaps the last ones.
-        let own = || inner.stored(height).ok()?.filter(|own| !own.receipts_lost);
-        let receipts = receipts.or_else(|| Some(own()?.receipts));
-        match receipts.as_deref().map(LogTerm::of_receipts) {
-            None => marks.note_without_receipts(&this)?,
-            Some(logs) if !logs.is_empty() && self.without_receipts().contains(height) => {
+
+        // Keep pruning from dropping the damaged record while it is being replaced.
+        let _oldest_guard = inner.oldest_moves.lock();
+
+        // If only the certificate was bad, the old record still has valid receipts. Keep them,
+        // because no other node may have them any more.
+        if receipts.is_none()
+            && let Ok(Some(stored)) = inner.stored(height)
+            && !stored.receipts_lost
+        {
+            receipts = Some(stored.receipts);
+        }
+
+        let marks = inner.blocks.marks();
+        let this_block = BlockRanges::of(height, height);
+        if let Some(receipts) = &receipts {
+            // A block that lacked its receipts was indexed without its logs.
+            let logs = LogTerm::of_receipts(receipts.as_slice());
+            if !logs.is_empty() && self.without_receipts().contains(height) {
                 inner.write_store(|store| store.add_logs(height.0, &logs))?;
             }
-            Some(_) => {}
+        } else {
+            marks.note_without_receipts(&this_block)?;
         }
-        // Keeps the tip where it is, so that a checkpoint does not fall between record and index.
-        let _tip_stays = inner.tip_lock.read();
+
+        // Hold the tip still, so that no checkpoint is taken between writing the record and
+        // updating the log's index.
+        let _tip_guard = inner.tip_lock.read();
         inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
         inner.blocks.sync()?;
         inner.cache.lock().remove(height.0);
         if receipts.is_some() {
-            marks.note_with_receipts(&this)?;
+            marks.note_with_receipts(&this_block)?;
         }
+
+        // Give the head its certificate back. Startup needs it to notice that the consensus log has
+        // lost its tail too.
         let mut tip = inner.tip();
         if tip.head.height() == height {
-            // Startup needs the head's certificate to notice a consensus log that has lost its tail too.
             Arc::make_mut(&mut tip.head).certificate = proof.certificate().cloned();
             inner.head.send_replace(Arc::clone(&tip.head));
             inner.set_tip(tip);
         }
+
         inner
             .damaged
-            .send_if_modified(|known| known.remove(&height));
+            .send_if_modified(|damaged_heights| damaged_heights.remove(&height));
         Ok(())
     }
 
-    /// Returns a superset of the held blocks that are known to lack their receipts.
+    /// Returns the held blocks that are marked as lacking their receipts. The marks are coarse, so
+    /// some of these blocks may have receipts.
     pub fn without_receipts(&self) -> BlockRanges {
-        let held = BlockRanges::of(self.chain.oldest_block(), self.chain.head().height());
-        self.chain
-            .inner
-            .blocks
-            .marks()
-            .without_receipts()
-            .intersection(&held)
+        let held_blocks = BlockRanges::of(self.chain.oldest_block(), self.chain.head().height());
+        let marks = self.chain.inner.blocks.marks();
+        marks.without_receipts().intersection(&held_blocks)
     }
 
-    /// Returns the highest of these blocks that lacks its receipts, and unmarks those above it. Reads a bounded number of
-    /// records, so `None` may leave marked ones.
+    /// Returns the highest marked block in `among` that lacks its receipts or is unreadable, and
+    /// removes the marks of those above it. The search is bounded, so marked blocks may remain even
+    /// if it returns `None`.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub fn find_without_receipts(
         &self,
         among: &BlockRanges,
     ) -> Result<Option<Height>, StorageError> {
-        let (blocks, _oldest_stays) = (
-            &self.chain.inner.blocks,
-            self.chain.inner.oldest_moves.lock(),
-        );
+        let blocks = &self.chain.inner.blocks;
+        let _oldest_guard = self.chain.inner.oldest_moves.lock();
+
         let marked = self.without_receipts().intersection(among);
-        let heights = marked
-            .iter()
-            .flatten()
-            .rev()
-            .take(SEARCHED_BLOCKS)
-            .map(Height);
-        let is_whole = |height: &Height| {
-            blocks
-                .read(*height)
-                .is_ok_and(|record| !record.is_some_and(|record| record.lacks_receipts()))
-        };
-        let mut heights = heights.peekable();
-        let whole = std::iter::from_fn(|| heights.next_if(is_whole)).collect();
-        blocks.marks().note_with_receipts(&whole)?;
-        Ok(heights.next())
+        let newest_first = marked.iter().flatten().rev().map(Height);
+
+        let mut needlessly_marked = Vec::new();
+        let mut highest_incomplete = None;
+        for height in newest_first.take(MAX_SEARCHED_BLOCKS) {
+            let needs_repair = match blocks.read(height) {
+                Ok(Some(record)) => record.lacks_receipts(),
+                Ok(None) => false,
+                Err(_) => true,
+            };
+            if needs_repair {
+                highest_incomplete = Some(height);
+                break;
+            }
+            needlessly_marked.push(height);
+        }
+
+        blocks
+            .marks()
+            .note_with_receipts(&BlockRanges::from_iter(needlessly_marked))?;
+        Ok(highest_incomplete)
     }
 
-    /// Whether the block log has lost the head's block, so that the checkpoint is above the log.
+    /// Returns whether the block log has lost the head's block, so that the checkpoint is ahead of
+    /// the log.
     pub fn has_lost_head(&self) -> bool {
         let head = self.chain.head();
         head.certificate.is_none() && self.chain.inner.raw_block(head.height()).is_err()
     }
 
-    /// Reads about `bytes` of the state store, which checks what it reads. Returns where to continue, or `None` at its end.
+    /// Reads and checks about `budget_bytes` of the state store. Returns where to continue, or
+    /// `None` at the end of the store.
     ///
     /// # Errors
-    /// When the store is damaged or fails: the process must end, and builds it again at its next start.
+    /// If the store is damaged or fails. The process must exit, and rebuilds the store at its next
+    /// start.
     pub fn scrub_store(
         &self,
         from: ScrubCursor,
-        bytes: usize,
+        budget_bytes: usize,
     ) -> Result<Option<ScrubCursor>, StorageError> {
-        Ok(self.chain.inner.layers.store().scrub(from, bytes)?)
+        Ok(self.chain.inner.layers.store().scrub(from, budget_bytes)?)
     }
 
-    /// Checks that no reader has met damage in the state store. Reads nothing itself.
+    /// Checks that no earlier read has found damage in the state store. Reads nothing itself.
     ///
     /// # Errors
-    /// When one has: the process must end, as for [`Self::scrub_store`].
+    /// If damage was found. The process must exit, as for [`Self::scrub_store`].
     pub fn check_store(&self) -> Result<(), StorageError> {
         Ok(self.chain.inner.layers.store().check_damage()?)
     }

@@ -1,7 +1,8 @@
-//! Rolls an inspected chain back to its last readable block.
+//! Rolls a chain that was opened read-only back to its last readable block.
 //!
-//! A checkpoint above the block log waits for its blocks. If no copy of them survives, a restore must continue from an earlier
-//! block, and needs the state there.
+//! If the block log ends below the checkpoint, a node keeps the checkpoint and fetches the lost
+//! blocks. If no copy of them survives, a restore must continue from an earlier block, and needs
+//! the state at that block.
 
 use std::sync::Arc;
 
@@ -10,43 +11,50 @@ use axolotl_storage::{Access, state_store::Pending};
 
 use crate::{Chain, GenesisState, History, StorageError, open};
 
-/// Returns the chain without the blocks that its log has lost up to the head. The state comes from the state history, or where
-/// that is too short, from the genesis.
+/// Returns the chain at its last readable block below the head. The state comes from the state
+/// history or, if that does not reach back far enough, from replaying all blocks since the genesis.
 ///
 /// # Errors
 /// When the disk fails.
 ///
 /// # Panics
-/// Unless access is read-only: a node never gives up a final block.
+/// Unless access is read-only: a running node must never give up a final block.
 pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, StorageError> {
-    let inner = &chain.inner;
-    assert_eq!(inner.options.access, Access::ReadOnly);
-    let kept = (chain.oldest_state().0..chain.head().height().0)
+    let shared = &chain.inner;
+    assert_eq!(shared.options.access, Access::ReadOnly);
+
+    let heights_with_state = chain.oldest_state().0..chain.head().height().0;
+    let last_readable_height = heights_with_state
         .rev()
-        .map(Height);
-    let readable = kept.filter(|height| inner.raw_block(*height).is_ok());
-    let found = readable.take(1).find_map(|height| {
-        let (_, diff) = inner
+        .map(Height)
+        .find(|height| shared.raw_block(*height).is_ok());
+
+    // A rollback needs the epochs up to that block, and how its state differs from the checkpoint.
+    let rollback = last_readable_height.and_then(|height| {
+        let (_, diff) = shared
             .state_at(height.0)
             .diff_from_checkpoint(usize::MAX)
             .ok()?;
-        Some((History::up_to(&chain, height).ok()?, diff))
+        let history = History::up_to(&chain, height).ok()?;
+        Some((history, diff))
     });
-    let Some((history, diff)) = found else {
-        return open::rebuilt(inner, genesis).map(|inner| Chain {
-            inner: Arc::new(inner),
+    let Some((history, diff)) = rollback else {
+        let reopened = open::rebuilt(shared, genesis)?;
+        return Ok(Chain {
+            inner: Arc::new(reopened),
         });
     };
-    let (tip, store, mut pending) = (
-        history.0.tip().clone(),
-        inner.layers.store(),
-        Pending::default(),
-    );
+
+    // Commit the earlier state as a checkpoint. With read-only access, no file is changed.
+    let tip = history.0.tip().clone();
+    let store = shared.layers.store();
+    let mut pending = Pending::default();
     pending.add(diff);
-    store.commit(&pending, &tip.checkpoint(&inner.spec, 0))?;
+    store.commit(&pending, &tip.checkpoint(&shared.spec, 0))?;
+
     let (_, base) = store.base()?;
-    inner.layers.replace(store, base);
-    inner.head.send_replace(Arc::clone(&tip.head));
-    inner.set_tip(tip);
+    shared.layers.replace(store, base);
+    shared.head.send_replace(Arc::clone(&tip.head));
+    shared.set_tip(tip);
     Ok(chain)
 }

@@ -1,4 +1,4 @@
-//! Reads the block log through, and notes damaged blocks for their [repair](crate::repair).
+//! Reads the whole block log, and reports damaged blocks for [repair](crate::repair).
 
 use alloy_primitives::B256;
 use axolotl_common::{BlockRanges, Height};
@@ -7,82 +7,91 @@ use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
 use super::{Chain, StorageError, certificates::ProofCheck, inner::damaged, open::decode};
 
-/// A pass over the block log.
+/// One pass over the block log, from older to newer blocks.
 #[derive(Clone, Debug)]
 pub struct Scrub {
     chain: Chain,
+    /// Height of the block that the next step reads.
     next: Height,
+    /// The `requests_hash` in the header of a block that has no requests, and so carries no record.
     no_requests: B256,
 }
 
-/// Result of reading one block.
+/// The result of one step of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
-    /// The block is undamaged; its record has so many bytes.
+    /// The block is undamaged, and its record has this many bytes; 0 if the block was pruned.
     Whole(usize),
-    /// The block of this height is damaged; see [`Repairs::repair`](crate::Repairs::repair).
+    /// The block at this height is damaged; see [`Repairs::repair`](crate::Repairs::repair).
     Damaged(Height),
     /// Every block up to the head was read.
     End,
 }
 
 impl Scrub {
-    /// Begins a pass.
+    /// Starts a pass at the first block of the chain.
     pub fn new(chain: Chain) -> Self {
-        let spec = chain.spec();
         Self {
-            next: spec.origin().first_block(),
-
+            next: chain.spec().origin().first_block(),
             no_requests: requests_hash(&[]),
             chain,
         }
     }
 
-    /// Begins at a height.
-    pub fn at(chain: Chain, next: Height) -> Self {
+    /// Starts a pass at `height`.
+    pub fn at(chain: Chain, height: Height) -> Self {
         Self {
-            next,
+            next: height,
             ..Self::new(chain)
         }
     }
 
-    /// Reads the next block. After [`Scrubbed::Damaged`] it is read again.
+    /// Reads and checks the next block. After [`Scrubbed::Damaged`], the next step reads the same
+    /// block again, unless the caller skips it.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub fn step(&mut self) -> Result<Scrubbed, StorageError> {
+        let inner = &self.chain.inner;
         let height = self.next;
         if height > self.chain.head().height() {
             return Ok(Scrubbed::End);
         }
 
-        let read = self.chain.inner.blocks.read(height);
-        // A block that a reader could not use is decoded as a whole, as for that reader.
-        let is_noted = self.chain.inner.damaged.borrow().contains(&height);
-        let followed = match read.map_err(StorageError::from) {
+        let read = inner.blocks.read(height).map_err(StorageError::from);
+        let was_reported_damaged = inner.damaged.borrow().contains(&height);
+        let record_bytes = match read {
             Ok(Some(record)) => {
-                let decoded = match is_noted {
-                    true => self.read_whole(&record),
-                    false => Ok(()),
+                // A reported block may have a valid checksum, and still be undecodable or have an
+                // invalid certificate. So it must pass the full check before it counts as intact.
+                let full_check = if was_reported_damaged {
+                    self.decode_and_verify(&record)
+                } else {
+                    Ok(())
                 };
-                // Earlier releases stored such blocks without a mark.
+
+                // Earlier releases stored blocks without receipts, and did not mark them.
                 if height >= self.chain.oldest_block() && record.lacks_receipts() {
-                    let marks = self.chain.inner.blocks.marks();
+                    let marks = inner.blocks.marks();
                     marks.note_without_receipts(&BlockRanges::of(height, height))?;
                 }
-                let followed = decoded.and_then(|()| self.restore_records(&record));
-                followed.map(|()| record.size())
+
+                full_check
+                    .and_then(|()| self.restore_epoch_records(&record))
+                    .map(|()| record.size())
             }
-            // Pruned, perhaps since it was found damaged.
+            // The block was pruned or never fetched. If it was reported, it needs no repair now.
             Ok(None) if height < self.chain.oldest_block() => Ok(0),
             Ok(None) => return Ok(Scrubbed::End),
             Err(error) => Err(error),
         };
-        match self.chain.inner.note_damage(followed) {
+
+        match inner.note_damage(record_bytes) {
             Ok(bytes) => {
-                if is_noted {
-                    let noted = &self.chain.inner.damaged;
-                    noted.send_if_modified(|known| known.remove(&height));
+                if was_reported_damaged {
+                    inner
+                        .damaged
+                        .send_if_modified(|damaged_heights| damaged_heights.remove(&height));
                 }
                 self.next = height.next();
                 Ok(Scrubbed::Whole(bytes))
@@ -92,36 +101,39 @@ impl Scrub {
         }
     }
 
-    /// Passes over a damaged block.
+    /// Moves past a damaged block, which the next step would otherwise read again.
     pub fn skip(&mut self) {
         self.next = self.next.next();
     }
 
-    fn read_whole(&self, record: &BlockRecord) -> Result<(), StorageError> {
-        let proof = decode(self.chain.spec(), record)?.proof;
-        proof.map_or(Ok(()), |proof| {
-            ProofCheck::new(&self.chain).check(record.block(), &proof)
-        })
+    /// Decodes a whole log record, and verifies its certificate if backfill has not done so.
+    fn decode_and_verify(&self, record: &BlockRecord) -> Result<(), StorageError> {
+        let Some(proof) = decode(self.chain.spec(), record)?.proof else {
+            return Ok(());
+        };
+        ProofCheck::new(&self.chain).check(record.block(), &proof)
     }
 
-    /// Restores a record that the store of records has lost.
-    fn restore_records(&self, record: &BlockRecord) -> Result<(), StorageError> {
-        let failed = |why: RecordFault| damaged(record, why);
-        let header = read_header(record.block()).map_err(|why| failed(why.into()))?;
-        let proof = record.proof().map_err(failed)?;
+    /// Copies the recovery or forced records that a block carries, or was adopted by, to the store
+    /// of epoch records, if that store has lost them.
+    fn restore_epoch_records(&self, record: &BlockRecord) -> Result<(), StorageError> {
         let inner = &self.chain.inner;
-        if let Some(signed) = proof.record() {
-            inner.records.lock().put_if_absent(signed)?;
+        let as_damage = |why: RecordFault| damaged(record, why);
+        let header = read_header(record.block()).map_err(|why| as_damage(why.into()))?;
+
+        let proof = record.proof().map_err(as_damage)?;
+        if let Some(adopting_record) = proof.record() {
+            inner.records.lock().put_if_absent(adopting_record)?;
         }
+
+        // A block carries a record as a request, so most blocks need not be decoded.
         if header.requests_hash == Some(self.no_requests) {
             return Ok(());
         }
-        let spec = self.chain.spec();
-        let block = Block::decode(record.block(), spec.chain.id, &|_| None);
-        let block = block.map_err(|why| failed(why.into()))?;
-        if let Some(signed) = block
-            .record()
-            .filter(|signed| signed.record.kind.takes_effect_between_blocks())
+        let block = Block::decode(record.block(), self.chain.spec().chain.id, &|_| None)
+            .map_err(|why| as_damage(why.into()))?;
+        if let Some(signed) = block.record()
+            && signed.record.kind.takes_effect_between_blocks()
         {
             inner.records.lock().put_if_absent(&signed)?;
         }

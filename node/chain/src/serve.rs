@@ -1,8 +1,9 @@
-//! Answers nodes that copy the state ([`crate::StateCopy`]).
+//! Serves [state sync](crate::StateCopy) to other nodes, called *joiners* here.
 //!
-//! What is copied is the state of a checkpoint, from the view of the store that each checkpoint leaves anyway: serving it
-//! costs nothing but reading. While a view is held, the store's file cannot reuse the pages that it shows, so it is held for
-//! a short time only, and at most [`MAX_SERVED`] are.
+//! A joiner downloads the state of a checkpoint, whose block is its *target block*. Each checkpoint
+//! leaves a read-only *view* of the store anyway, so serving it costs nothing but reads. However,
+//! the store cannot reuse the pages that a view refers to, and its file grows while a view is held.
+//! So views expire, and at most [`MAX_SERVED_CHECKPOINTS`] are held at once.
 
 use std::{
     io,
@@ -18,66 +19,74 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{Chain, RawBlock, StorageError, priority::at_low_priority};
 
-/// Checkpoints that are served at a time; further nodes ask elsewhere. The oldest view alone decides how far the file of the
-/// store grows. As many nodes copy as a machine serves without being slower for the chain.
-const MAX_SERVED: usize = 8;
-/// A checkpoint is served for so long after it was last asked for: a node that was restarted goes on with its copy.
+/// Limit on the checkpoints that are served at once; further joiners must ask another node. Only
+/// the oldest view determines how far the store's file grows, so the limit is about load: a machine
+/// can serve this many joiners without slowing the chain down.
+const MAX_SERVED_CHECKPOINTS: usize = 8;
+/// How long a checkpoint is served after its last request, so that a restarted joiner can resume.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A checkpoint is served for no longer than this, unless an approved node is copying it: 10 million accounts take some minutes.
-const SERVED_MAX: Duration = Duration::from_secs(30 * 60);
-/// Gas above the last checkpoint that a joiner is left to execute: 2,000 transfers. A checkpoint stores changes much faster than a
-/// joiner executes them, since that has seen none of their signatures.
+/// How long a checkpoint is served at most, unless an approved node is downloading it. A state of
+/// 10 million accounts takes a few minutes.
+const SERVED_CHECKPOINT_TTL: Duration = Duration::from_secs(30 * 60);
+/// Limit on the gas above the last checkpoint that a joiner is left to execute: 2,000 transfers.
+/// Writing a newer checkpoint is much faster, because the joiner must verify every signature.
 pub(super) const MAX_REPLAYED_GAS: u64 = 42_000_000;
-/// Time for which a joiner's first request waits for a newer checkpoint: well below the 8 s after which the request fails.
+/// How long a joiner's first request waits for a newer checkpoint: well below the 8 s after which
+/// the request fails.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval at which that checkpoint is requested again: it cannot start while another one is being written.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(10);
-/// Blocks with records are sent until an answer has so many bytes, and one at least.
-const EPOCHS_BYTES: usize = 2 << 20;
-/// Most blocks whose failures are asked for at once.
+/// Interval at which that checkpoint is requested again, since it cannot start while another one is
+/// being written.
+const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Limit on an answer with blocks that begin epochs. Only a single block may exceed it.
+const MAX_EPOCHS_ANSWER_BYTES: usize = 2 << 20;
+/// Limit on the blocks whose failures are requested at once.
 pub const MAX_FAILURE_BLOCKS: usize = 256;
-/// Failures are sent until an answer has so many bytes.
-const FAILURES_BYTES: usize = 1 << 20;
-/// Most blocks with records that are looked up for one answer.
-const MAX_EPOCHS: usize = 512;
+/// An answer with failures ends with the first block that takes it past this size.
+const FAILURES_ANSWER_BYTES: usize = 1 << 20;
+/// Limit on the blocks that begin epochs in one answer.
+const MAX_EPOCHS_ANSWER_BLOCKS: usize = 512;
 
-/// A request of a node that copies the state.
+/// A request of the state sync protocol.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum SnapshotRequest {
-    /// The block whose state can be copied: the one at this height if its state is still served, else a newer one.
+    /// Asks for the target block, whose state will be served. That is the block at the given height
+    /// if its state is still served, and otherwise a newer one.
     Head(Option<Height>),
-    /// The blocks above `after` that begin epochs, in order; none above the block whose state is served.
+    /// Asks for the next blocks that begin epochs, in ascending order up to the target block.
     Epochs {
-        /// Height of the block whose state is served.
+        /// Height of the target block.
         head: Height,
-        /// Height of the last one that is known.
+        /// Height of the last such block that the joiner already has.
         after: Height,
     },
-    /// A part of the state.
+    /// Asks for a part of the state.
     Part {
-        /// Height of the block whose state is served.
+        /// Height of the target block.
         head: Height,
-        /// The part.
+        /// Identifies the part.
         part: PartRequest,
     },
-    /// The [failures](axolotl_ledger::failures) of these blocks, whichever state is served. Earlier releases give no answer.
+    /// Asks for the [failures](axolotl_ledger::failures) of these blocks, regardless of which state
+    /// is served. Earlier releases give no answer.
     Failures(Vec<Height>),
 }
 
-/// The answer. There is none where the state is not served any more.
+/// The answer to a [`SnapshotRequest`]. There is none if the state is no longer served.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum SnapshotAnswer {
-    /// The block whose state can be copied.
+    /// The target block.
     Head(ServedBlock),
-    /// Blocks that begin epochs; none after the last.
+    /// The next blocks that begin epochs. The list is empty when the joiner has them all.
     Epochs(Vec<ServedBlock>),
-    /// The part of the state.
+    /// The requested part of the state.
     Part(Part),
-    /// The encoded failures of the first blocks that were asked for, and at least of one; `None` where they are unknown.
+    /// The encoded failures of the first requested blocks, and of one at least. An item is `None`
+    /// if the block's failures are unknown.
     Failures(#[borsh(deserialize_with = "bounded_failures")] Vec<Option<Vec<u8>>>),
 }
 
-/// Refuses a longer list than can be asked for: one byte of it decodes to 24.
+/// Decodes a list of failures, but refuses one that is longer than any request allows. One byte can
+/// decode to an item of 24 bytes, so a peer could otherwise waste this node's memory.
 fn bounded_failures(reader: &mut impl io::Read) -> io::Result<Vec<Option<Vec<u8>>>> {
     let count = u32::deserialize_reader(reader)? as usize;
     if count > MAX_FAILURE_BLOCKS {
@@ -91,8 +100,10 @@ fn bounded_failures(reader: &mut impl io::Read) -> io::Result<Vec<Option<Vec<u8>
 /// A block with the proof that it is final, without receipts.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ServedBlock {
-    /// The records that took force between the block before and this one, in order. With the block whose state is served come
-    /// those above it, if there are any: they name it, which proves it in their epoch before that has a block.
+    /// The records that took effect between the previous block and this one, in order.
+    ///
+    /// A target block instead comes with the records directly above it, if there are any. They name
+    /// the block as their base, and so prove it in an epoch that has no block yet.
     pub records: Vec<SignedRecord>,
     /// The encoded block.
     pub block: Vec<u8>,
@@ -121,29 +132,34 @@ impl From<ServedBlock> for RawBlock {
     }
 }
 
-/// The checkpoints that are served, the newest last.
+/// The checkpoints that are being served, newest last.
 #[derive(Debug, Default)]
-pub(super) struct Served(Vec<View>);
+pub(super) struct Served(Vec<ServedView>);
 
+/// The view of one checkpoint, and the times that decide when it expires.
 #[derive(Debug)]
-struct View {
+struct ServedView {
     base: Arc<Base>,
+    /// The time from which [`SERVED_CHECKPOINT_TTL`] is counted.
     since: Instant,
+    /// When any node last asked for this checkpoint.
     used: Instant,
-    /// When an approved node last asked for it.
+    /// When an approved node last asked for this checkpoint.
     approved: Option<Instant>,
 }
 
-/// Who copies the state.
+/// The priority of a node that requests state sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requester {
-    /// A node that has or may get a seat. Healing may wait for it, so it displaces others and has no time limit while it progresses.
+    /// A node that has a seat or may get one. Healing may be waiting for this node, so it displaces
+    /// other joiners, and has no time limit as long as it keeps downloading.
     Approved,
     /// Any other peer.
     Other,
 }
 
-impl View {
+impl ServedView {
+    /// Records a request for this checkpoint, and returns the view to answer it from.
     fn serve(&mut self, requester: Requester, now: Instant) -> Arc<Base> {
         self.used = now;
         if requester == Requester::Approved {
@@ -152,41 +168,46 @@ impl View {
         Arc::clone(&self.base)
     }
 
-    fn is_approved(&self, now: Instant) -> bool {
-        self.approved.is_some_and(|at| now - at < IDLE_TIMEOUT)
+    fn is_used_by_approved_node(&self, now: Instant) -> bool {
+        self.approved
+            .is_some_and(|requested_at| now - requested_at < IDLE_TIMEOUT)
     }
 }
 
 impl Served {
-    /// Returns the view at a height, if it is still served.
+    /// Returns the view of the checkpoint at `height`, if it is still served.
     pub(super) fn at(
         &mut self,
-        head: Height,
+        height: Height,
         requester: Requester,
         now: Instant,
     ) -> Option<Arc<Base>> {
-        Some(self.view(head)?.serve(requester, now))
+        Some(self.find_view(height)?.serve(requester, now))
     }
 
-    /// As [`Self::at`], for the next part of a copy. That restarts the time limit of an approved node.
+    /// Returns the view like [`Self::at`], for a request that advances a download. Such a request
+    /// from an approved node restarts the view's time limit.
     pub(super) fn advance(
         &mut self,
-        head: Height,
+        height: Height,
         requester: Requester,
         now: Instant,
     ) -> Option<Arc<Base>> {
-        let view = self.view(head)?;
+        let view = self.find_view(height)?;
         if requester == Requester::Approved {
             view.since = now;
         }
         Some(view.serve(requester, now))
     }
 
-    fn view(&mut self, head: Height) -> Option<&mut View> {
-        self.0.iter_mut().find(|view| view.base.height() == head.0)
+    fn find_view(&mut self, height: Height) -> Option<&mut ServedView> {
+        self.0
+            .iter_mut()
+            .find(|view| view.base.height() == height.0)
     }
 
-    /// Returns the view of the last checkpoint for a node that begins, unless too many others are served.
+    /// Starts to serve the newest checkpoint to a joiner, and returns its view. Returns `None` if
+    /// too many other checkpoints are being served.
     pub(super) fn begin(
         &mut self,
         newest: &Arc<Base>,
@@ -194,115 +215,160 @@ impl Served {
         now: Instant,
     ) -> Option<Arc<Base>> {
         self.expire(now);
-        if let Some(known) = self.view(Height(newest.height())) {
-            // It costs nothing while it is the last one.
-            known.since = now;
-            return Some(known.serve(requester, now));
+
+        // Restart the time limit for the new joiner. The chain holds the view of its newest
+        // checkpoint anyway, so serving it has cost nothing so far.
+        let height = Height(newest.height());
+        if let Some(view) = self.find_view(height) {
+            view.since = now;
+            return Some(view.serve(requester, now));
         }
-        if self.0.len() >= MAX_SERVED {
-            let displaced = self.0.iter().position(|view| !view.is_approved(now));
-            self.0
-                .remove(displaced.filter(|_| requester == Requester::Approved)?);
+
+        // An approved node may evict the oldest view that no other approved node is using.
+        if self.0.len() >= MAX_SERVED_CHECKPOINTS {
+            if requester != Requester::Approved {
+                return None;
+            }
+            let evicted_index = self
+                .0
+                .iter()
+                .position(|view| !view.is_used_by_approved_node(now))?;
+            self.0.remove(evicted_index);
         }
-        self.0.push(View {
+
+        self.0.push(ServedView {
             base: Arc::clone(newest),
             since: now,
             used: now,
             approved: None,
         });
-        self.at(Height(newest.height()), requester, now)
+        self.at(height, requester, now)
     }
 
-    /// Returns the lowest height whose state is served: who copies it needs the blocks above.
+    /// Returns the lowest height whose state is served. The blocks above it must not be pruned,
+    /// because its joiners will need them.
     pub(super) fn lowest(&mut self, now: Instant) -> Option<Height> {
         self.expire(now);
-        let heights = self.0.iter().map(|view| Height(view.base.height()));
-        heights.min()
+        self.0.iter().map(|view| Height(view.base.height())).min()
     }
 
-    /// Ends what nobody asks for any more. Called after each checkpoint: a view costs nothing while nothing is written.
+    /// Releases the views that are idle or past their time limit. Calling this after each
+    /// checkpoint is enough, because a view costs nothing while the store is not written.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.0
-            .retain(|view| now - view.used < IDLE_TIMEOUT && now - view.since < SERVED_MAX);
+        self.0.retain(|view| {
+            now - view.used < IDLE_TIMEOUT && now - view.since < SERVED_CHECKPOINT_TTL
+        });
     }
 }
 
-/// Answers a node that copies the state; `None` when it has to begin again, here or elsewhere. The first answer may wait
-/// for a checkpoint.
+/// Answers a request of the state sync protocol. Returns `None` if the joiner must start over, at
+/// this node or another. The answer to its first request may wait for a checkpoint.
 ///
 /// # Errors
-/// When the store or the block log cannot be read.
+/// If the store or the block log cannot be read.
 pub fn serve_snapshot(
     chain: &Chain,
     request: &SnapshotRequest,
     requester: Requester,
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     let now = Instant::now();
-    let at = |head: Height| chain.inner.served.lock().advance(head, requester, now);
     match request {
-        SnapshotRequest::Head(wanted) => {
-            let served = || chain.inner.served.lock();
-            let base = match wanted.and_then(|height| served().at(height, requester, now)) {
-                Some(known) => Some(known),
-                None => {
-                    await_recent_checkpoint(chain)?;
-                    let newest = chain.inner.layers.base();
-                    if newest.height() == chain.origin().height().0 {
-                        // The node asks again, and must not wait for the first periodic checkpoint.
-                        chain.checkpoints().request(chain.head().height())?;
-                        return Ok(None);
-                    }
-                    served().begin(&newest, requester, Instant::now())
-                }
-            };
-            let Some(base) = base else {
+        SnapshotRequest::Head(resumed_height) => {
+            let Some(base) = select_checkpoint(chain, *resumed_height, requester, now)? else {
                 return Ok(None);
             };
-            let block = chain.inner.served_block(Height(base.height()))?;
-            let newest = chain.inner.served_block(chain.head().height())?;
-            let epoch = |block: Option<&RawBlock>| block.map(|block| block.epoch(chain.spec()));
-            // A node that joins takes no state of an epoch that has ended: it asks again. The checkpoint does not wait for
-            // the next block: a chain without a quorum has none before such nodes have joined.
-            if epoch(block.as_ref()) < epoch(newest.as_ref()) {
-                chain.inner.check()?;
-                chain.inner.checkpointer.lock().want();
-                chain
-                    .inner
-                    .keep_failure(chain.checkpoints().start_if_due())?;
-            }
-            Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
+            let target_block = chain.inner.served_block(Height(base.height()))?;
+            start_checkpoint_if_epoch_has_ended(chain, target_block.as_ref())?;
+            Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
         SnapshotRequest::Failures(_) => serve_from(chain, &chain.inner.layers.base(), request),
         SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
-            at(*head).map_or(Ok(None), |base| serve_from(chain, &base, request))
+            let Some(base) = chain.inner.served.lock().advance(*head, requester, now) else {
+                return Ok(None);
+            };
+            serve_from(chain, &base, request)
         }
     }
 }
 
-/// Waits for a checkpoint of the head, if the blocks above the last one would take a joiner long to execute.
+/// Returns the view to serve to a joiner: that at `resumed_height` if it is still served, and
+/// otherwise that of the newest checkpoint. Returns `None` if this node cannot serve a state now.
+fn select_checkpoint(
+    chain: &Chain,
+    resumed_height: Option<Height>,
+    requester: Requester,
+    now: Instant,
+) -> Result<Option<Arc<Base>>, StorageError> {
+    let served = &chain.inner.served;
+    let resumed_view = resumed_height.and_then(|height| served.lock().at(height, requester, now));
+    if resumed_view.is_some() {
+        return Ok(resumed_view);
+    }
+
+    await_recent_checkpoint(chain)?;
+    let newest = chain.inner.layers.base();
+    if newest.height() == chain.origin().height().0 {
+        // There is no checkpoint above the genesis yet. Request one now, so that the joiner's next
+        // attempt need not wait for the first periodic checkpoint.
+        chain.checkpoints().request(chain.head().height())?;
+        return Ok(None);
+    }
+
+    Ok(served.lock().begin(&newest, requester, Instant::now()))
+}
+
+/// Starts a checkpoint if a newer epoch proves the head than proves `target_block`.
+///
+/// A joiner refuses the state of an epoch that has ended, and asks again. The newer checkpoint must
+/// not wait for the next block: a chain without a quorum decides none until such nodes have joined.
+fn start_checkpoint_if_epoch_has_ended(
+    chain: &Chain,
+    target_block: Option<&RawBlock>,
+) -> Result<(), StorageError> {
+    let head_block = chain.inner.served_block(chain.head().height())?;
+    let target_epoch = target_block.map(|block| block.epoch(chain.spec()));
+    let head_epoch = head_block.map(|block| block.epoch(chain.spec()));
+
+    if target_epoch < head_epoch {
+        chain.inner.check()?;
+        chain.inner.checkpointer.lock().want();
+        chain
+            .inner
+            .keep_failure(chain.checkpoints().start_if_due())?;
+    }
+    Ok(())
+}
+
+/// Waits a limited time for a newer checkpoint, if the blocks above the last one would take a
+/// joiner long to execute.
 fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
     let is_stale = || chain.inner.layers.gas_above_base() > MAX_REPLAYED_GAS;
     if !is_stale() {
         return Ok(());
     }
-    let (head, began) = (chain.head().height(), Instant::now());
+
+    // Joiners can cause only one checkpoint per interval, so the height may be below the head.
+    let head = chain.head().height();
+    let started_at = Instant::now();
     let interval = chain.inner.options.checkpoint_interval;
-    let wanted = chain
+    let checkpoint_height = chain
         .inner
         .checkpointer
         .lock()
-        .for_joiner(head, began, interval);
-    while is_stale()
-        && !chain.checkpoints().request(wanted)?
-        && began.elapsed() < CHECKPOINT_TIMEOUT
-    {
+        .for_joiner(head, started_at, interval);
+
+    while is_stale() {
+        let is_written = chain.checkpoints().request(checkpoint_height)?;
+        if is_written || started_at.elapsed() >= CHECKPOINT_TIMEOUT {
+            break;
+        }
         #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
-        thread::sleep(CHECKPOINT_INTERVAL);
+        thread::sleep(CHECKPOINT_RETRY_INTERVAL);
     }
     Ok(())
 }
 
-/// Answers a request from a view that the caller holds, whichever height the request names.
+/// Answers a request from the view `base`, and ignores the target height that the request names.
 pub(super) fn serve_from(
     chain: &Chain,
     base: &Base,
@@ -310,39 +376,44 @@ pub(super) fn serve_from(
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     match request {
         SnapshotRequest::Head(_) => {
-            let block = chain.inner.served_block(Height(base.height()))?;
-            Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
+            let target_block = chain.inner.served_block(Height(base.height()))?;
+            Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
+
         SnapshotRequest::Epochs { after, .. } => {
-            let (mut blocks, mut bytes): (Vec<ServedBlock>, _) = (Vec::new(), 0);
-            for height in base.epoch_blocks(after.0, MAX_EPOCHS)? {
+            let mut blocks: Vec<ServedBlock> = Vec::new();
+            let mut total_bytes = 0;
+            for height in base.epoch_blocks(after.0, MAX_EPOCHS_ANSWER_BLOCKS)? {
                 let Some(raw) = chain.inner.raw_block(Height(height))? else {
                     return Ok(None);
                 };
-                bytes += raw.size();
-                if bytes > EPOCHS_BYTES && !blocks.is_empty() {
+                total_bytes += raw.size();
+                if total_bytes > MAX_EPOCHS_ANSWER_BYTES && !blocks.is_empty() {
                     break;
                 }
                 blocks.push(raw.into());
             }
             Ok(Some(SnapshotAnswer::Epochs(blocks)))
         }
+
         SnapshotRequest::Failures(heights) => {
-            let (mut found, mut bytes) = (Vec::new(), 0);
+            let mut failures = Vec::new();
+            let mut total_bytes = 0;
             for height in heights.iter().take(MAX_FAILURE_BLOCKS) {
                 let encoded = chain.inner.blocks.failures(*height)?;
-                bytes += encoded.as_ref().map_or(0, Vec::len);
-                found.push(encoded);
-                if bytes > FAILURES_BYTES {
+                total_bytes += encoded.as_ref().map_or(0, Vec::len);
+                failures.push(encoded);
+                if total_bytes > FAILURES_ANSWER_BYTES {
                     break;
                 }
             }
-            Ok(Some(SnapshotAnswer::Failures(found)))
+            Ok(Some(SnapshotAnswer::Failures(failures)))
         }
+
         SnapshotRequest::Part { part, .. } => {
-            // On a busy machine the copy takes longer, and the chain keeps its pace.
-            let part = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
-            Ok(part.map(SnapshotAnswer::Part))
+            // Read at low priority, so that a busy machine slows down the joiner and not the chain.
+            let contents = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
+            Ok(contents.map(SnapshotAnswer::Part))
         }
     }
 }

@@ -1,18 +1,21 @@
-//! The state of a chain in a file, with the proofs that a node gets which copies it from a peer.
+//! Snapshot files: the state of a chain at one block, the *target block*, with its proofs and
+//! optionally the older blocks.
 //!
-//! A file is a recorded copy: the requests of a copying node in their order, each with its answer. So there is one way to
-//! take over a state, and one to verify it, whatever it comes from:
+//! A file is a recorded state sync: the requests of a joining node in their order, each with its
+//! answer. So the same code verifies and adopts a state, whether it comes from a peer or a file.
+//! Every command connects a *source* of answers to a *sink*:
 //!
-//! | command | answers come from | they go to |
+//! | command | source | sink |
 //! |---|---|---|
-//! | export | the chain, and are recorded | a check that keeps nothing |
-//! | stream | the same, while the node runs | the same check, without the older blocks |
+//! | export | the chain, whose answers are recorded | a check that stores nothing |
+//! | stream | the same, while the node runs | the same check, which skips the older blocks |
 //! | verify | the file | the same check |
 //! | import | the file | the store of a new node |
 //!
-//! A file holds nothing of the node that made it: no key, volume id, vote, seal or promise.
+//! A file holds nothing of the node that made it: no key, volume ID, vote, seal or promise.
 //!
-//! The check takes the memory of one record, and 32 bytes for each different code in the state.
+//! The check needs the memory of one record of the file, and 32 bytes for each distinct contract
+//! code in the state.
 
 mod check;
 mod format;
@@ -46,15 +49,15 @@ use super::{
 /// Why a file cannot be made, verified or imported.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotFileError {
-    /// The file is something else.
+    /// The file is not a snapshot.
     #[error("it is not a snapshot of a chain; use a file created by `axolotl snapshot export`")]
     NoSnapshot,
-    /// A program with another format wrote it.
+    /// The file has a format version that this program cannot read.
     #[error(
         "it has format version {0}, and this program reads versions up to {VERSION}; use the release that created it, or a newer one"
     )]
     Version(u32),
-    /// It is the state of another chain.
+    /// The file holds the state of another chain.
     #[error(
         "it belongs to the chain with genesis block {found}, not {expected}; use that chain's genesis document"
     )]
@@ -64,10 +67,10 @@ pub enum SnapshotFileError {
         /// Hash of block 0 of this chain.
         expected: B256,
     },
-    /// The file is shorter than it was.
+    /// The file ends prematurely, after this many bytes.
     #[error("it is truncated after {0} bytes; copy it again, or export again")]
     Truncated(u64),
-    /// The file was changed.
+    /// The file is corrupt, in the header or record that starts at this offset.
     #[error("it is damaged at byte {0}; copy it again, or export again")]
     Damaged(u64),
     /// The contents are not proven by the validators.
@@ -114,24 +117,24 @@ impl From<CopyFault> for SnapshotFileError {
 /// Contents of a verified file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotContents {
-    /// Height of the block whose state it holds.
+    /// Height of the block whose state the file holds.
     pub height: Height,
     /// Hash of that block.
     pub block: B256,
     /// Root of the state.
     pub state_root: B256,
-    /// Accounts.
+    /// Number of accounts.
     pub accounts: u64,
-    /// Slots of all accounts.
+    /// Number of storage slots in all accounts.
     pub slots: u64,
-    /// Blocks that begin epochs.
+    /// Number of blocks that begin epochs.
     pub epochs: u64,
-    /// Blocks below, with their receipts; they end right below the block.
+    /// Number of consecutive blocks, with their receipts, directly below the block at `height`.
     pub older_blocks: u64,
 }
 
 impl SnapshotContents {
-    /// Returns its lowest block.
+    /// Returns the height from which on the file holds every block.
     pub fn oldest_block(&self) -> Height {
         Height(self.height.0 - self.older_blocks)
     }
@@ -144,35 +147,49 @@ pub struct ExportProgress {
     pub height: Height,
     /// How much of the state is written.
     pub state: Progress,
-    /// Older blocks that are written.
+    /// Number of older blocks that are written so far.
     pub older_blocks: u64,
 }
 
-/// Follows the epochs up to the block whose state is copied.
+/// The first stage of a sink, which follows the epochs up to the target block.
 trait Walk {
+    /// The next stage.
     type State: TakeState;
 
+    /// Returns the height of the last block that was followed.
     fn height(&self) -> Height;
+
+    /// Verifies the next block that begins an epoch.
     fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault>;
-    fn copy(self, head: &RawBlock, receipts: Option<&Bytes>) -> Result<Self::State, CopyFault>;
+
+    /// Verifies the target block and its receipts, and proceeds to its state.
+    fn copy(self, target: &RawBlock, receipts: Option<&Bytes>) -> Result<Self::State, CopyFault>;
 }
 
-/// Takes the parts of a state.
+/// The second stage of a sink, which receives the parts of the state.
 trait TakeState {
+    /// The next stage.
     type Older: TakeOlder;
 
-    /// Takes the failures of the block whose state it is. Nothing proves them, so a check has no use for them.
+    /// Receives the failures of the target block. They cannot be verified, so a sink that stores
+    /// nothing ignores them.
     fn add_failures(&mut self, _encoded: &[u8]) {}
+
+    /// Returns the next part to request, or `None` when the state is complete.
     fn next_request(&mut self) -> Option<PartRequest>;
+
+    /// Verifies and accepts the answer to a request.
     fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault>;
+
     fn progress(&self) -> Progress;
-    /// Ends the copy when every part was taken.
+
+    /// Proceeds to the older blocks, once the state is complete.
     fn finish(self) -> Result<Self::Older, CopyFault>;
 }
 
-/// Takes the blocks below, the newest first.
+/// The last stage of a sink, which receives the blocks below the target block, newest batch first.
 trait TakeOlder {
-    /// Takes blocks in the order of their heights, which end right below those taken before.
+    /// Adds a batch of blocks, which ascend and end directly below the previous batch.
     fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError>;
 }
 
@@ -187,8 +204,8 @@ impl Walk for EpochWalk {
         Self::follow(self, block)
     }
 
-    fn copy(self, head: &RawBlock, receipts: Option<&Bytes>) -> Result<StateCopy, CopyFault> {
-        Self::copy(self, head, receipts)
+    fn copy(self, target: &RawBlock, receipts: Option<&Bytes>) -> Result<StateCopy, CopyFault> {
+        Self::copy(self, target, receipts)
     }
 }
 
@@ -224,90 +241,97 @@ impl TakeOlder for Backfill {
     }
 }
 
-/// Gives what a copying node asks for.
+/// Supplies the contents of a snapshot, from a file or from a chain. The methods must be called in
+/// the order of the file's records.
 trait Source {
+    /// Returns the answer to a request of the state sync protocol.
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError>;
-    /// Returns the receipts of the block whose state is copied.
-    fn receipts(&mut self, head: Height) -> Result<Option<Vec<u8>>, SnapshotFileError>;
-    /// Returns the next older blocks, in the order of their heights; none after the last.
+
+    /// Returns the encoded receipts of the target block.
+    fn receipts(&mut self, target_height: Height) -> Result<Option<Vec<u8>>, SnapshotFileError>;
+
+    /// Returns the next batch of older blocks in ascending order. It is empty after the last batch.
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError>;
-    /// Returns the failures of the blocks whose receipts came last, by height.
+
+    /// Returns the failures of the blocks whose receipts were returned last.
     fn failures(&mut self) -> Result<Failures, SnapshotFileError>;
-    /// Ends the copy, after so much was taken.
+
+    /// Ends the snapshot. `counts` says how much the sink has received.
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError>;
 }
 
-/// Copies a state as a node does that is far behind, one request after the other.
-fn copy(
+/// Runs a state sync and a backfill from `source` into the sink that starts with `walk`. Requests
+/// are made one at a time, so that their order is the same for the writer and reader of a file.
+fn transfer(
     source: &mut impl Source,
     mut walk: impl Walk,
     report: &mut dyn FnMut(ExportProgress),
 ) -> Result<SnapshotContents, SnapshotFileError> {
-    let head = match source.ask(SnapshotRequest::Head(None))? {
-        SnapshotAnswer::Head(head) => RawBlock::from(head),
-        _ => return Err(other_kind()),
+    let target = match source.ask(SnapshotRequest::Head(None))? {
+        SnapshotAnswer::Head(block) => RawBlock::from(block),
+        _ => return Err(wrong_answer_kind()),
     };
-    let height = head.proof.height();
-    let mut counts = Counts::default();
-    loop {
-        let after = walk.height();
-        let request = SnapshotRequest::Epochs {
-            head: height,
-            after,
-        };
-        let SnapshotAnswer::Epochs(blocks) = source.ask(request)? else {
-            return Err(other_kind());
-        };
-        if blocks.is_empty() {
-            break;
-        }
-        for block in blocks {
-            walk.follow(&block.into())?;
-            counts.epochs += 1;
-        }
-    }
+    let height = target.proof.height();
+
+    // Verify the target block, starting from the genesis.
+    let epoch_block_count = transfer_epoch_blocks(source, &mut walk, height)?;
     let receipts = source.receipts(height)?.map(Bytes::from);
-    let mut state = walk.copy(&head, receipts.as_ref())?;
+    let mut state_sink = walk.copy(&target, receipts.as_ref())?;
     if let Some(encoded) = source.failures()?.get(&height) {
-        state.add_failures(encoded);
+        state_sink.add_failures(encoded);
     }
-    while let Some(request) = state.next_request() {
-        let part = request.clone();
-        let asked = SnapshotRequest::Part { head: height, part };
-        let SnapshotAnswer::Part(part) = source.ask(asked)? else {
-            return Err(other_kind());
+
+    // Transfer the state.
+    while let Some(part_request) = state_sink.next_request() {
+        let request = SnapshotRequest::Part {
+            head: height,
+            part: part_request.clone(),
         };
-        state.take(&request, part)?;
+        let SnapshotAnswer::Part(part) = source.ask(request)? else {
+            return Err(wrong_answer_kind());
+        };
+        state_sink.take(&part_request, part)?;
+
         report(ExportProgress {
             height,
-            state: state.progress(),
+            state: state_sink.progress(),
             older_blocks: 0,
         });
     }
-    let taken = state.progress();
-    (counts.accounts, counts.slots) = (taken.accounts, taken.slots);
-    let mut older = state.finish()?;
+    let complete_state = state_sink.progress();
+    let mut counts = Counts {
+        accounts: complete_state.accounts,
+        slots: complete_state.slots,
+        epochs: epoch_block_count,
+        older_blocks: 0,
+    };
+
+    // Transfer the older blocks.
+    let mut block_sink = state_sink.finish()?;
     loop {
-        let blocks = source.older()?;
-        if blocks.is_empty() {
+        let batch = source.older()?;
+        if batch.is_empty() {
             break;
         }
-        counts.older_blocks += blocks.len() as u64;
-        let blocks = with_failures(blocks, source.failures()?);
-        older.add(&blocks).map_err(|error| match error {
-            StorageError::Repair { height, why } => {
-                SnapshotFileError::Unproven(StorageError::Repair { height, why }.into())
-            }
+        counts.older_blocks += batch.len() as u64;
+
+        let blocks = with_failures(batch, source.failures()?);
+        block_sink.add(&blocks).map_err(|error| match error {
+            // A refused block is the fault of the source, not a failure of this node's storage.
+            refusal @ StorageError::Repair { .. } => SnapshotFileError::Unproven(refusal.into()),
             error => error.into(),
         })?;
+
         report(ExportProgress {
             height,
-            state: taken,
+            state: complete_state,
             older_blocks: counts.older_blocks,
         });
     }
     source.end(counts)?;
-    let header = read_header(&head.block).map_err(|why| CopyFault::from(RepairFault::from(why)))?;
+
+    let header =
+        read_header(&target.block).map_err(|why| CopyFault::from(RepairFault::from(why)))?;
     Ok(SnapshotContents {
         height,
         block: header.hash_slow(),
@@ -319,23 +343,51 @@ fn copy(
     })
 }
 
-/// The answer is of another kind than the request.
-fn other_kind() -> SnapshotFileError {
+/// Passes all blocks that begin epochs from `source` to `walk`, and returns their number.
+fn transfer_epoch_blocks(
+    source: &mut impl Source,
+    walk: &mut impl Walk,
+    target_height: Height,
+) -> Result<u64, SnapshotFileError> {
+    let mut block_count = 0;
+    loop {
+        let request = SnapshotRequest::Epochs {
+            head: target_height,
+            after: walk.height(),
+        };
+        let SnapshotAnswer::Epochs(blocks) = source.ask(request)? else {
+            return Err(wrong_answer_kind());
+        };
+        if blocks.is_empty() {
+            return Ok(block_count);
+        }
+
+        for block in blocks {
+            walk.follow(&block.into())?;
+            block_count += 1;
+        }
+    }
+}
+
+/// Returns the error for an answer that is of another kind than its request.
+fn wrong_answer_kind() -> SnapshotFileError {
     SnapshotFileError::Unproven(PartError::Kind.into())
 }
 
-/// Verifies a file. Needs no data directory, and reads the file once, from its beginning to its end.
+/// Verifies a file. Needs no data directory, and reads the file once, sequentially.
 ///
 /// # Errors
-/// When the file is damaged, of another chain, or not proven by the validators of its chain.
+/// If the file is damaged, belongs to another chain, or is not proven by the chain's validators.
 pub fn verify_snapshot(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<SnapshotContents, SnapshotFileError> {
-    Ok(verify_epochs(spec, file)?.0)
+    let (contents, _) = verify_file(spec, file)?;
+    Ok(contents)
 }
 
-/// As [`verify_snapshot`]. Returns the records of all epochs after that of the genesis, too, in their order.
+/// Verifies a file like [`verify_snapshot`]. Also returns the records of all epochs after the
+/// genesis, in ascending order.
 ///
 /// # Errors
 /// As [`verify_snapshot`].
@@ -343,11 +395,12 @@ pub fn verify_epochs(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, Vec<SignedRecord>), SnapshotFileError> {
-    let (contents, proven) = prove(spec, file)?;
+    let (contents, proven) = verify_file(spec, file)?;
     Ok((contents, proven.records))
 }
 
-/// As [`verify_snapshot`]. Also returns what verifies the blocks after the snapshot.
+/// Verifies a file like [`verify_snapshot`]. Also returns a verifier for the blocks that follow the
+/// snapshot.
 ///
 /// # Errors
 /// As [`verify_snapshot`].
@@ -355,11 +408,11 @@ pub fn verify_history(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, History), SnapshotFileError> {
-    let (contents, proven) = prove(spec, file)?;
+    let (contents, proven) = verify_file(spec, file)?;
     Ok((contents, History(proven.follower)))
 }
 
-/// As [`verify_history`], without reading the older blocks.
+/// Verifies a file like [`verify_history`], but does not read its older blocks.
 ///
 /// # Errors
 /// As [`verify_snapshot`].
@@ -370,35 +423,40 @@ pub fn verify_state(
     let source = RecordReader::new(file, spec.genesis_hash_block())?;
     let mut proven = Proven::new(spec);
     let check = EpochCheck::new(spec.clone(), &mut proven);
-    copy(&mut StateOnly(source), check, &mut |_| {})?;
+
+    transfer(&mut StateOnly(source), check, &mut |_| {})?;
     Ok(History(proven.follower))
 }
 
-/// Returns how many older blocks a file has according to its last record; `None` if that is missing or damaged.
+/// Returns how many older blocks a file has according to its last record, or `None` if that record
+/// is missing or damaged.
 pub fn older_blocks_in(file: impl Read + Seek) -> Option<u64> {
     Some(format::read_end(file)?.older_blocks)
 }
 
-/// Hands the blocks of a file to `take`, in runs from the newest down, until that returns `false`. Nothing is verified but checksums.
+/// Passes the blocks of a file to `on_batch` until that returns `false`: first the block whose
+/// state the file holds, then ever older batches. Only checksums are verified.
 ///
 /// # Errors
-/// When the file is damaged, or of another chain.
+/// If the file is damaged, or belongs to another chain.
 pub fn read_snapshot_blocks(
     spec: &ChainSpec,
     file: &mut dyn Read,
-    take: &mut dyn FnMut(Vec<Replacement>) -> bool,
+    on_batch: &mut dyn FnMut(Vec<Replacement>) -> bool,
 ) -> Result<(), SnapshotFileError> {
     let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
-    let (head, failures, mut older) = source.skip_state()?;
-    let mut is_wanted = take(with_failures(vec![head], failures));
-    while is_wanted && !older.is_empty() {
-        is_wanted = take(with_failures(older, source.failures()?));
-        older = source.older()?;
+    let (target_block, target_failures) = source.read_target_block()?;
+    let mut batch = source.skip_state()?;
+
+    let mut wants_more = on_batch(with_failures(vec![target_block], target_failures));
+    while wants_more && !batch.is_empty() {
+        wants_more = on_batch(with_failures(batch, source.failures()?));
+        batch = source.older()?;
     }
     Ok(())
 }
 
-/// A file whose older blocks are left unread.
+/// Wraps a source so that it ends after the state, and its older blocks stay unread.
 struct StateOnly<S>(S);
 
 impl<S: Source> Source for StateOnly<S> {
@@ -406,8 +464,8 @@ impl<S: Source> Source for StateOnly<S> {
         self.0.ask(request)
     }
 
-    fn receipts(&mut self, head: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
-        self.0.receipts(head)
+    fn receipts(&mut self, target_height: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
+        self.0.receipts(target_height)
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
@@ -423,19 +481,16 @@ impl<S: Source> Source for StateOnly<S> {
     }
 }
 
-fn prove(
+/// Verifies a whole file. Returns its contents, and the epochs that it proves.
+fn verify_file(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, Proven), SnapshotFileError> {
-    let (mut source, mut proven) = (
-        RecordReader::new(file, spec.genesis_hash_block())?,
-        Proven::new(spec),
-    );
-    let contents = copy(
-        &mut source,
-        EpochCheck::new(spec.clone(), &mut proven),
-        &mut |_| {},
-    )?;
+    let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let mut proven = Proven::new(spec);
+    let check = EpochCheck::new(spec.clone(), &mut proven);
+
+    let contents = transfer(&mut source, check, &mut |_| {})?;
     Ok((contents, proven))
 }
 
@@ -446,11 +501,12 @@ pub struct SnapshotFiles<'a> {
 }
 
 impl SnapshotFiles<'_> {
-    /// Writes the state of the last checkpoint to a file, with its proofs, and verifies both on the way; `with_blocks`
-    /// adds every older block that this node has. The caller syncs the file.
+    /// Writes the state of the last checkpoint and its proofs to a file, and verifies them while
+    /// writing. `with_blocks` adds every older block that this node holds. The caller must sync the
+    /// file to disk.
     ///
     /// # Errors
-    /// When the chain cannot be read or the file cannot be written: it is of no use then.
+    /// If the chain cannot be read or the file cannot be written. The file must be discarded then.
     pub fn export(
         &self,
         file: &mut dyn Write,
@@ -459,11 +515,11 @@ impl SnapshotFiles<'_> {
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut proven = Proven::new(self.chain.spec());
         let check = EpochCheck::new(self.chain.spec().clone(), &mut proven);
-        self.record(file, with_blocks, check, report)
+        self.write_snapshot(file, with_blocks, check, report)
     }
 
-    /// As [`Self::export`], for a running node: verifying the older blocks, which is most of the work, is left to
-    /// the reader.
+    /// Writes a snapshot like [`Self::export`], from a running node. Verifying the older blocks is
+    /// most of the work, so that is left to the receiver of the stream.
     ///
     /// # Errors
     /// As [`Self::export`].
@@ -474,10 +530,10 @@ impl SnapshotFiles<'_> {
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut proven = Proven::new(self.chain.spec());
         let check = EpochCheck::new(self.chain.spec().clone(), &mut proven).skipping_older();
-        self.record(stream, with_blocks, check, &mut |_| {})
+        self.write_snapshot(stream, with_blocks, check, &mut |_| {})
     }
 
-    fn record(
+    fn write_snapshot(
         &self,
         file: &mut dyn Write,
         with_blocks: bool,
@@ -485,31 +541,31 @@ impl SnapshotFiles<'_> {
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut recorder = Recorder::new(self.chain, file, with_blocks)?;
-        copy(&mut recorder, check, report).map_err(|error| match error {
+        transfer(&mut recorder, check, report).map_err(|error| match error {
+            // The answers come from this node, so a failed check means that its data is damaged.
             SnapshotFileError::Unproven(fault) => SnapshotFileError::DamagedState(fault),
             error => error,
         })
     }
 
-    /// Takes over state and blocks of a file. The chain must have no block yet. After an error it is of no use.
+    /// Adopts the state and the blocks of a file. The chain must have no block yet.
     ///
     /// # Errors
-    /// When the file is not good ([`verify_snapshot`]), or the disk fails.
+    /// If the file fails the checks of [`verify_snapshot`], or the disk fails. The chain must be
+    /// discarded then.
     pub fn import(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
         let mut source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
-        copy(&mut source, EpochWalk::new(self.chain.clone()), &mut |_| {})
+        let walk = EpochWalk::new(self.chain.clone());
+        transfer(&mut source, walk, &mut |_| {})
     }
 
-    /// As [`Self::import`], without the older blocks.
+    /// Imports a file like [`Self::import`], but without its older blocks.
     ///
     /// # Errors
     /// As [`Self::import`].
     pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
         let source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
-        copy(
-            &mut StateOnly(source),
-            EpochWalk::new(self.chain.clone()),
-            &mut |_| {},
-        )
+        let walk = EpochWalk::new(self.chain.clone());
+        transfer(&mut StateOnly(source), walk, &mut |_| {})
     }
 }

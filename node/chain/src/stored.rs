@@ -1,6 +1,8 @@
-//! History that no running node holds: the data of a stopped node, or a backup. A reader beside it answers what a peer would.
+//! Serves old blocks that no running node holds: those of a stopped node, or of a backup.
 //!
-//! Nothing is verified here. The node that asks proves every block by [its hash](crate::ancestry).
+//! A *history reader* is a process with access to such data, which answers a node's backfill
+//! requests as a peer would. It verifies nothing, because the requesting node proves every block by
+//! [its hash](crate::ancestry).
 
 use std::path::Path;
 
@@ -12,56 +14,73 @@ use super::{
     MAX_FAILURE_BLOCKS, Replacement, ServedBlock, SnapshotAnswer, SnapshotRequest, StorageError,
 };
 
-/// Most blocks of an answer.
-const ANSWER_BLOCKS: usize = 4_096;
-/// An answer ends before the block that takes it past so many bytes, unless that is its first.
-const ANSWER_BYTES: usize = 2 << 20;
+/// Limit on the blocks in an answer.
+const MAX_ANSWER_BLOCKS: usize = 4_096;
+/// Limit on the bytes in an answer. Only an answer with a single block may exceed it.
+const MAX_ANSWER_BYTES: usize = 2 << 20;
 
-/// What a node asks of a reader. Both may run different releases, so variants are only appended.
+/// A node's request to a history reader. The two may run different releases, so new variants must
+/// be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum StoredRequest {
-    /// So many blocks from a height on. The answer is a list of [`ServedBlock`], without the records between them.
+    /// Asks for consecutive blocks, by first height and count. The answer is a list of
+    /// [`ServedBlock`], without the epoch records between the blocks.
     Blocks(Height, u32),
-    /// The receipts of so many blocks from a height on. The answer is a list of bytes.
+    /// Asks for the receipts of consecutive blocks, by first height and count. The answer is a list
+    /// with the encoded receipts of each block.
     Receipts(Height, u32),
-    /// The answer is an optional [`SnapshotAnswer`]. Readers answer only [`SnapshotRequest::Failures`].
+    /// A request of the state sync protocol. The answer is an optional [`SnapshotAnswer`]. History
+    /// readers answer only [`SnapshotRequest::Failures`].
     State(SnapshotRequest),
 }
 
 /// Blocks that are stored outside a running node.
 pub trait StoredHistory: Send {
-    /// Returns the blocks that it holds with their receipts, as far as is known without reading them.
+    /// Returns the blocks that are stored with their receipts, as far as is known without reading
+    /// them.
     fn holds(&self) -> BlockRanges;
 
-    /// Reads a block; `None` if it is missing or damaged. Requests come in ascending runs, each below the last.
+    /// Reads a block. Returns `None` if it is missing or damaged.
+    ///
+    /// Backfill reads runs of ascending heights, and each run lies below the previous one.
     fn read(&mut self, height: Height) -> Option<Replacement>;
 
-    /// Answers a request, from bytes to bytes; `None` if this release does not know it.
+    /// Returns the encoded answer to an encoded [`StoredRequest`], or `None` if this release cannot
+    /// decode the request. An answer may cover only the first of the requested blocks.
     fn answer(&mut self, request: &[u8]) -> Option<Vec<u8>> {
-        let run = |first: Height, count: u32| {
+        let heights_from = |first: Height, count: u32| {
             (first.0..=u64::MAX)
-                .take(ANSWER_BLOCKS.min(count as usize))
+                .take(MAX_ANSWER_BLOCKS.min(count as usize))
                 .map(Height)
         };
+
         let answer = match StoredRequest::try_from_slice(request).ok()? {
             StoredRequest::Blocks(first, count) => {
-                let blocks = run(first, count).map_while(|height| self.read(height));
-                let served = blocks.map(|found| ServedBlock {
-                    records: Vec::new(),
-                    block: found.block.into(),
-                    proof: found.proof,
-                });
-                borsh::to_vec(&bounded(served, |one| one.block.len() + one.proof.size()))
+                let blocks = heights_from(first, count)
+                    .map_while(|height| self.read(height))
+                    .map(|stored| ServedBlock {
+                        records: Vec::new(),
+                        block: stored.block.into(),
+                        proof: stored.proof,
+                    });
+                let fitting =
+                    take_fitting(blocks, |served| served.block.len() + served.proof.size());
+                borsh::to_vec(&fitting)
             }
             StoredRequest::Receipts(first, count) => {
-                let receipts = run(first, count).map_while(|height| self.read(height)?.receipts);
-                borsh::to_vec(&bounded(receipts.map(Vec::from), Vec::len))
+                let receipts = heights_from(first, count)
+                    .map_while(|height| self.read(height)?.receipts)
+                    .map(Vec::from);
+                borsh::to_vec(&take_fitting(receipts, Vec::len))
             }
             StoredRequest::State(SnapshotRequest::Failures(heights)) => {
-                let asked = heights.into_iter().take(MAX_FAILURE_BLOCKS);
-                let failures = asked.map(|height| self.read(height)?.failures);
-                let failures = bounded(failures, |one| one.as_ref().map_or(0, Vec::len));
-                borsh::to_vec(&Some(SnapshotAnswer::Failures(failures)))
+                let failures = heights
+                    .into_iter()
+                    .take(MAX_FAILURE_BLOCKS)
+                    .map(|height| self.read(height)?.failures);
+                let fitting =
+                    take_fitting(failures, |encoded| encoded.as_ref().map_or(0, Vec::len));
+                borsh::to_vec(&Some(SnapshotAnswer::Failures(fitting)))
             }
             StoredRequest::State(_) => borsh::to_vec(&None::<SnapshotAnswer>),
         };
@@ -69,17 +88,22 @@ pub trait StoredHistory: Send {
     }
 }
 
-/// Collects the items of one answer.
-fn bounded<T>(items: impl Iterator<Item = T>, size: impl Fn(&T) -> usize) -> Vec<T> {
-    let mut bytes = 0;
-    let fitting = items.enumerate().take_while(|(index, item)| {
-        bytes += size(item);
-        *index == 0 || bytes <= ANSWER_BYTES
-    });
-    fitting.map(|(_, item)| item).collect()
+/// Collects the first item, and as many further ones as fit into [`MAX_ANSWER_BYTES`].
+fn take_fitting<T>(items: impl Iterator<Item = T>, item_bytes: impl Fn(&T) -> usize) -> Vec<T> {
+    let mut fitting = Vec::new();
+    let mut total_bytes = 0;
+    for item in items {
+        total_bytes += item_bytes(&item);
+        if total_bytes > MAX_ANSWER_BYTES && !fitting.is_empty() {
+            break;
+        }
+        fitting.push(item);
+    }
+    fitting
 }
 
-/// The block log in the data directory of a stopped node. No file is changed or locked, and neither key nor state is read.
+/// The block log in the data directory of a stopped node. No file is changed or locked, and neither
+/// the node's key nor its state is read.
 #[derive(Debug)]
 pub struct KeptBlocks {
     log: BlockLog,
@@ -92,7 +116,7 @@ impl KeptBlocks {
     /// Opens the blocks in a data directory of the chain with this origin.
     ///
     /// # Errors
-    /// When the files cannot be read.
+    /// If the files cannot be read.
     pub fn open(data_dir: &Path, origin: Origin) -> Result<Self, StorageError> {
         let (log, logged) = BlockLog::inspect(&data_dir.join("blocks"), origin)?;
         Ok(Self {
@@ -108,13 +132,16 @@ impl StoredHistory for KeptBlocks {
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        let found = Replacement::from_log(&self.log, height).unwrap_or_else(|error| {
+        let block = Replacement::from_log(&self.log, height).unwrap_or_else(|error| {
             tracing::warn!(%height, %error, "cannot read a stored block");
             None
         });
-        if found.as_ref().is_none_or(|found| found.receipts.is_none()) {
+
+        // Stop offering an incomplete block, so that nodes look for it at another source.
+        let is_complete = block.as_ref().is_some_and(|block| block.receipts.is_some());
+        if !is_complete {
             self.usable = self.usable.without(&BlockRanges::of(height, height));
         }
-        found
+        block
     }
 }

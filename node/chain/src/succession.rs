@@ -1,5 +1,7 @@
-//! The records that began the epochs of the chain, found in the blocks that begin epochs. Every node holds these, also one that
-//! has just copied a state or drops old blocks.
+//! Looks up the records and validators of past epochs.
+//!
+//! The records are read from the *epoch blocks*: the blocks that carry an epoch record or were
+//! adopted by one. Every node holds those blocks, even after state sync or pruning.
 
 use std::sync::Arc;
 
@@ -11,17 +13,24 @@ use axolotl_ledger::{read_header, read_planned};
 
 use crate::{Chain, StorageError, epochs::set_of};
 
-/// A final record, and its place on the chain.
+/// A final epoch record, and where on the chain it took effect.
 #[derive(Clone, Debug)]
 pub struct EpochChange {
-    /// The record that it succeeds.
+    /// The record of the previous epoch.
     pub predecessor: EpochRecord,
-    /// The record.
+    /// The record of the new epoch.
     pub signed: SignedRecord,
-    /// The last block before its epoch.
+    /// Height of the last block before the new epoch.
     pub height: Height,
-    /// Time of the block with which it is stored, seconds since 1970.
+    /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
+}
+
+/// An epoch record, with the height and timestamp of the block with which it is stored.
+struct RecordInBlock {
+    signed: SignedRecord,
+    height: Height,
+    timestamp: u64,
 }
 
 /// Looks up the records and validators of past epochs. Returned by [`Chain::epochs`].
@@ -31,8 +40,8 @@ pub struct EpochHistory<'a> {
 }
 
 impl EpochHistory<'_> {
-    /// Returns the record that succeeded an epoch; `None` for the epoch in force. Reads as many blocks as the number of epochs
-    /// has binary digits.
+    /// Returns the record that succeeded an epoch; `None` for the epoch in force. The number of
+    /// blocks that it reads is logarithmic in the number of epochs.
     ///
     /// # Errors
     /// When a block cannot be read.
@@ -41,112 +50,156 @@ impl EpochHistory<'_> {
         if epoch >= head.validators.epoch() {
             return Ok(None);
         }
+
+        // The search for the successor also visits the record directly before it, and so finds the
+        // predecessor on the way.
         let mut predecessor = self.chain.spec().genesis.first_epoch_record();
-        // The search visits both neighbours of the one that it finds.
-        let mut first_later = |records: Vec<SignedRecord>| {
-            for signed in records {
-                if signed.record.number > epoch {
-                    return Some(signed);
-                }
-                if signed.record.number > predecessor.number {
-                    predecessor = signed.record;
-                }
+
+        // Epoch numbers grow with the height, so a binary search finds the lowest epoch block that
+        // has a later record.
+        let epoch_blocks = self.chain.inner.layers.epoch_blocks()?;
+        let published_count = epoch_blocks.partition_point(|height| *height <= head.height().0);
+        let mut candidates = &epoch_blocks[..published_count];
+        let mut successor = None;
+        while let Some(&middle_height) = candidates.get(candidates.len() / 2) {
+            let middle = candidates.len() / 2;
+            let height = Height(middle_height);
+            let (records, timestamp) = self.records_and_timestamp_of(height)?;
+
+            if let Some(signed) = first_record_after(epoch, records, &mut predecessor) {
+                successor = Some(RecordInBlock {
+                    signed,
+                    height,
+                    timestamp,
+                });
+                candidates = &candidates[..middle];
+            } else {
+                candidates = &candidates[middle + 1..];
             }
-            None
-        };
-        let heights = self.chain.inner.layers.epoch_blocks()?;
-        // Epochs only grow from block to block.
-        let mut left = &heights[..heights.partition_point(|height| *height <= head.height().0)];
-        let mut found = None;
-        while let Some(&middle) = left.get(left.len() / 2) {
-            let (records, timestamp) = self.records_of(Height(middle))?;
-            let later = first_later(records).map(|signed| (signed, Height(middle), timestamp));
-            left = match later {
-                Some(_) => &left[..left.len() / 2],
-                None => &left[left.len() / 2 + 1..],
-            };
-            found = later.or(found);
         }
-        if found.is_none() {
-            // A recovery or forced record that no block carries yet.
-            let above = self
+
+        // The successor may be a recovery or forced record that no block carries yet.
+        if successor.is_none() {
+            let above_head = self
                 .chain
                 .inner
                 .records
                 .lock()
                 .at(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
-            let later = first_later(above.into_iter().map(Arc::unwrap_or_clone).collect());
-            found = later.map(|signed| (signed, head.height(), head.header.timestamp));
+            let records = above_head.into_iter().map(Arc::unwrap_or_clone).collect();
+            successor =
+                first_record_after(epoch, records, &mut predecessor).map(|signed| RecordInBlock {
+                    signed,
+                    height: head.height(),
+                    timestamp: head.header.timestamp,
+                });
         }
-        Ok(found.map(|(signed, height, timestamp)| EpochChange {
-            height: if signed.record.kind.is_planned() {
-                height
-            } else {
-                signed.record.base_height
-            },
+        let Some(successor) = successor else {
+            return Ok(None);
+        };
+
+        // A planned epoch begins above the block that carries its record, any other above its base.
+        let height = if successor.signed.record.kind.is_planned() {
+            successor.height
+        } else {
+            successor.signed.record.base_height
+        };
+        Ok(Some(EpochChange {
             predecessor,
-            signed,
-            timestamp,
+            signed: successor.signed,
+            height,
+            timestamp: successor.timestamp,
         }))
     }
 
     /// Returns the certificate of the last block of an epoch that has ended, if this node has it.
     pub fn last_certificate(&self, epoch: Epoch) -> Option<CommitCertificate> {
         let height = self.successor(epoch).ok()??.height;
-        let last = self.chain.certificate(height).ok()?;
-        last.filter(|last| last.epoch == epoch)
+        let certificate = self.chain.certificate(height).ok()?;
+
+        // If the epoch ended without deciding a block, that certificate is from an earlier epoch.
+        certificate.filter(|certificate| certificate.epoch == epoch)
     }
 
-    /// Returns the validators that governed a height up to the head.
+    /// Returns the validators that governed a height at or below the head.
     ///
     /// # Errors
     /// [`StorageError::Damaged`] when the block that began their epoch must be repaired first.
     pub fn validators_at(&self, height: Height) -> Result<ValidatorSet, StorageError> {
-        let (spec, below) = (self.chain.spec(), Height(height.0.saturating_sub(1)));
-        let between = self.chain.inner.records.lock().at(below, usize::MAX)?.pop();
-        if let Some(signed) = between {
+        let spec = self.chain.spec();
+        let shared = &self.chain.inner;
+
+        // If records took effect directly below this height, the last of them governs it.
+        let parent_height = Height(height.0.saturating_sub(1));
+        let record_below = shared.records.lock().at(parent_height, usize::MAX)?.pop();
+        if let Some(signed) = record_below {
             return Ok(set_of(spec, &signed.record));
         }
-        let began = self.epoch_blocks_below(height)?.pop();
-        let began = began
-            .map(|height| self.chain.block(height))
-            .transpose()?
-            .flatten();
-        let record = began.and_then(|stored| {
-            let adopting = stored.proof.as_ref().and_then(BlockProof::record);
-            adopting.cloned().or_else(|| stored.block.record())
+
+        // Otherwise the last epoch block below decides. A record that adopted that block succeeds
+        // any record that the block carries.
+        let last_epoch_block = match self.epoch_blocks_below(height)?.pop() {
+            Some(block_height) => self.chain.block(block_height)?,
+            None => None,
+        };
+        let governing_record = last_epoch_block.and_then(|stored| {
+            let adopting_record = stored.proof.as_ref().and_then(BlockProof::record);
+            adopting_record.cloned().or_else(|| stored.block.record())
         });
-        Ok(set_of(
-            spec,
-            &record.map_or_else(|| spec.genesis.first_epoch_record(), |signed| signed.record),
-        ))
+
+        let record = match governing_record {
+            Some(signed) => signed.record,
+            None => spec.genesis.first_epoch_record(),
+        };
+        Ok(set_of(spec, &record))
     }
 
+    /// Returns the heights of the epoch blocks below `end`, in ascending order.
     pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
-        let heights = self
-            .chain
-            .inner
-            .layers
-            .epoch_blocks()?
+        let heights = self.chain.inner.layers.epoch_blocks()?;
+        Ok(heights
             .into_iter()
-            .map(Height);
-        Ok(heights.filter(|height| *height < end).collect())
+            .map(Height)
+            .filter(|height| *height < end)
+            .collect())
     }
 
-    /// Returns the records that took force right below a block, in it, and by adopting it, in that order; and the block's time.
-    fn records_of(&self, height: Height) -> Result<(Vec<SignedRecord>, u64), StorageError> {
+    /// Returns the records that are stored with a block, and the block's timestamp. The records are
+    /// in the order in which they took effect: those directly below the block, the planned one that
+    /// it carries, and the one that adopted it.
+    fn records_and_timestamp_of(
+        &self,
+        height: Height,
+    ) -> Result<(Vec<SignedRecord>, u64), StorageError> {
         let Some(raw) = self.chain.raw_blocks(height, 1, 1)?.pop() else {
             return Ok((Vec::new(), 0));
         };
+
         let timestamp = read_header(&raw.block).map_or(0, |header| header.timestamp);
-        let below = raw.records.into_iter().map(Arc::unwrap_or_clone);
-        let adopting = raw.proof.record().cloned();
-        Ok((
-            below
-                .chain(read_planned(&raw.block))
-                .chain(adopting)
-                .collect(),
-            timestamp,
-        ))
+        let records_below = raw.records.into_iter().map(Arc::unwrap_or_clone);
+        let adopting_record = raw.proof.record().cloned();
+        let records = records_below
+            .chain(read_planned(&raw.block))
+            .chain(adopting_record)
+            .collect();
+        Ok((records, timestamp))
     }
+}
+
+/// Returns the first of `records`, which are in ascending order, whose epoch is above `epoch`.
+/// Advances `predecessor` to the newest of the records before that one.
+fn first_record_after(
+    epoch: Epoch,
+    records: Vec<SignedRecord>,
+    predecessor: &mut EpochRecord,
+) -> Option<SignedRecord> {
+    for signed in records {
+        if signed.record.number > epoch {
+            return Some(signed);
+        }
+        if signed.record.number > predecessor.number {
+            *predecessor = signed.record;
+        }
+    }
+    None
 }

@@ -86,7 +86,7 @@ pub(crate) fn view(chain: &Chain) -> Vec<String> {
 }
 
 #[test]
-fn a_chain_is_the_same_after_it_was_opened_again() {
+fn a_reopened_chain_has_the_same_blocks_and_state() {
     for checkpoint_blocks in [NEVER, 7, 1] {
         for closed in [false, true] {
             let dir = tempfile::tempdir().unwrap();
@@ -196,7 +196,7 @@ fn damage(dir: &Path, chain: &Chain, height: u64) {
 }
 
 #[test]
-fn a_damaged_block_after_the_checkpoint_ends_the_replay() {
+fn replay_stops_at_a_damaged_block_above_the_checkpoint() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (
         open(dir.path(), options(NEVER)),
@@ -235,7 +235,7 @@ fn a_damaged_block_after_the_checkpoint_ends_the_replay() {
 }
 
 #[test]
-fn copies_with_different_damaged_blocks_repair_each_other() {
+fn two_nodes_with_different_damaged_blocks_repair_each_other() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [low, high] = [(&dirs[0], 4), (&dirs[1], 9)].map(|(dir, height)| {
         let chain = open(dir.path(), options(NEVER));
@@ -265,7 +265,7 @@ fn copies_with_different_damaged_blocks_repair_each_other() {
 }
 
 #[test]
-fn the_state_store_is_derived() {
+fn a_missing_or_corrupt_state_store_is_rebuilt_from_the_block_log() {
     let garbage: [&dyn Fn(&Path); 4] = [
         &|path| fs::remove_file(path).unwrap(),
         &|path| fs::write(path, b"").unwrap(),
@@ -288,7 +288,7 @@ fn the_state_store_is_derived() {
 }
 
 #[test]
-fn another_chain_is_refused() {
+fn a_data_directory_with_another_genesis_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     grow(&open(dir.path(), options(NEVER)), 2);
     let (spec, diff) = spec(1_001);
@@ -298,7 +298,7 @@ fn another_chain_is_refused() {
 }
 
 #[test]
-fn a_genesis_document_gives_the_same_chain() {
+fn a_genesis_file_gives_the_same_chain_as_a_genesis_state_in_memory() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let in_memory = open(dir.path(), options(NEVER));
     let (spec, _) = spec(1_000);
@@ -337,7 +337,7 @@ fn a_genesis_document_gives_the_same_chain() {
 }
 
 #[test]
-fn only_the_next_block_is_taken() {
+fn appending_a_block_that_does_not_extend_the_tip_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     let attributes = || BlockAttributes {
@@ -362,7 +362,7 @@ fn only_the_next_block_is_taken() {
 }
 
 #[test]
-fn a_record_in_a_block_names_the_next_validators() {
+fn a_planned_record_changes_the_validators_and_survives_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 2);
@@ -405,7 +405,7 @@ fn a_record_in_a_block_names_the_next_validators() {
 }
 
 #[test]
-fn after_a_failed_write_nothing_goes_on() {
+fn after_a_failed_write_all_later_writes_return_the_same_fatal_error() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 2);
@@ -439,7 +439,7 @@ fn after_a_failed_write_nothing_goes_on() {
 }
 
 #[test]
-fn readers_never_see_half_a_block() {
+fn concurrent_readers_never_see_a_partly_applied_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(2));
     let stop = AtomicBool::new(false);
@@ -468,7 +468,7 @@ fn readers_never_see_half_a_block() {
 }
 
 #[test]
-fn a_stored_sender_is_the_recovered_one() {
+fn stored_senders_equal_those_recovered_from_the_signatures() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 3);
@@ -486,7 +486,7 @@ mod timed {
     /// The figure for small blocks is printed; the bound is a tenth of what is wanted, because a busy
     /// machine is no fault of this code.
     #[test]
-    fn catching_up_is_fast() {
+    fn catching_up_imports_more_than_ten_blocks_per_second() {
         const BLOCKS: u64 = 600;
         let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let peer = open(peer_dir.path(), StorageOptions::default());

@@ -1,9 +1,13 @@
-//! Decoded branches and buckets of the last checkpoint, kept from one checkpoint to the next.
+//! Caches the decoded trie nodes of the last checkpoint, and carries them over to the next one.
 //!
-//! The store's own cache holds pages, and a checkpoint rewrites every page that it changes. This one holds state alone, so it
-//! cannot outgrow the state, and a checkpoint updates it.
+//! The trie stores a *branch* for each key prefix with more than [`BUCKET_LEAVES`] leaves. The
+//! leaves under any other prefix form a *bucket*, which is read whole to compute its hash.
 //!
-//! Entries belong to one generation. A view of an earlier checkpoint neither reads nor adds any.
+//! The store's own cache holds pages, and a checkpoint rewrites every page that it changes. This
+//! cache holds only state, so it cannot outgrow the state, and a checkpoint updates it in place.
+//!
+//! Each checkpoint starts a new *generation* of the cache. A view of an earlier checkpoint bypasses
+//! the cache: it neither reads nor adds entries.
 
 #[cfg(test)]
 mod tests;
@@ -22,84 +26,89 @@ use quick_cache::{Weighter, sync::Cache};
 
 pub use self::warm_up::WarmUp;
 
-/// Longest prefix of a bucket that is kept, nibbles: enough for billions of hashed keys. A checkpoint looks up each shorter
-/// prefix of every key that it changes.
+/// Longest prefix, in nibbles, whose bucket is cached: enough for billions of hashed keys. For each
+/// key that a checkpoint changes, every prefix up to this length must be looked up.
 const MAX_BUCKET_NIBBLES: usize = 8;
-/// Approximate memory of an entry without its contents.
-const ENTRY_BYTES: usize = 200;
-/// Typical memory of an entry with them.
+/// Approximate memory of a cache entry without its contents.
+const ENTRY_OVERHEAD_BYTES: usize = 200;
+/// Typical memory of a cache entry with its contents.
 const TYPICAL_BYTES: usize = 1 << 10;
 
-/// All leaves under a prefix, ascending.
+/// All leaves under a prefix, in ascending order of their keys.
 type Bucket<V> = Arc<[(B256, V)]>;
 
-/// What lies under a prefix.
+/// What the trie holds under a prefix: a branch, or a bucket of accounts or of storage slots.
 #[derive(Clone)]
-enum Entry {
+enum CachedTrieNode {
     Branch(Arc<Branch>),
     Accounts(Bucket<Account>),
     Slots(Bucket<U256>),
 }
 
-/// The value of a leaf.
-trait Value: Copy {
-    fn entry(bucket: Bucket<Self>) -> Entry;
-    fn bucket(entry: Entry) -> Option<Bucket<Self>>;
+/// The value of a leaf: an account, or the value of a storage slot.
+trait LeafValue: Copy {
+    /// Wraps a bucket for the cache.
+    fn entry(bucket: Bucket<Self>) -> CachedTrieNode;
+    /// Unwraps a cached node, if it is a bucket of this type of leaf.
+    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>>;
 }
 
-impl Value for Account {
-    fn entry(bucket: Bucket<Self>) -> Entry {
-        Entry::Accounts(bucket)
+impl LeafValue for Account {
+    fn entry(bucket: Bucket<Self>) -> CachedTrieNode {
+        CachedTrieNode::Accounts(bucket)
     }
 
-    fn bucket(entry: Entry) -> Option<Bucket<Self>> {
-        match entry {
-            Entry::Accounts(bucket) => Some(bucket),
+    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>> {
+        match node {
+            CachedTrieNode::Accounts(bucket) => Some(bucket),
             _ => None,
         }
     }
 }
 
-impl Value for U256 {
-    fn entry(bucket: Bucket<Self>) -> Entry {
-        Entry::Slots(bucket)
+impl LeafValue for U256 {
+    fn entry(bucket: Bucket<Self>) -> CachedTrieNode {
+        CachedTrieNode::Slots(bucket)
     }
 
-    fn bucket(entry: Entry) -> Option<Bucket<Self>> {
-        match entry {
-            Entry::Slots(bucket) => Some(bucket),
+    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>> {
+        match node {
+            CachedTrieNode::Slots(bucket) => Some(bucket),
             _ => None,
         }
     }
 }
 
+/// Weighs cache entries by their approximate memory in bytes.
 #[derive(Clone)]
-struct ByMemory;
+struct MemoryWeighter;
 
-impl Weighter<BranchKey, Entry> for ByMemory {
-    fn weight(&self, _: &BranchKey, entry: &Entry) -> u64 {
-        let contents = match entry {
-            Entry::Branch(branch) => branch.size(),
-            Entry::Accounts(bucket) => size_of_val(&**bucket),
-            Entry::Slots(bucket) => size_of_val(&**bucket),
+impl Weighter<BranchKey, CachedTrieNode> for MemoryWeighter {
+    fn weight(&self, _: &BranchKey, node: &CachedTrieNode) -> u64 {
+        let content_bytes = match node {
+            CachedTrieNode::Branch(branch) => branch.size(),
+            CachedTrieNode::Accounts(bucket) => size_of_val(&**bucket),
+            CachedTrieNode::Slots(bucket) => size_of_val(&**bucket),
         };
-        (ENTRY_BYTES + contents) as u64
+        (ENTRY_OVERHEAD_BYTES + content_bytes) as u64
     }
 }
 
-type Entries = Cache<BranchKey, Entry, ByMemory>;
+type TrieCacheEntries = Cache<BranchKey, CachedTrieNode, MemoryWeighter>;
 
-struct Shared {
-    /// Read-locked while an entry is read or added.
+/// The cache that the views of successive checkpoints share.
+struct SharedTrieCache {
+    /// The generation to which the entries belong. Read-locked while a view reads or adds an entry.
     generation: RwLock<u64>,
-    entries: Entries,
+    entries: TrieCacheEntries,
 }
 
 /// The state at a checkpoint, read through the cache.
 pub(super) struct CachedBase {
     pub(super) base: Arc<Base>,
+    /// This view may use the cache only while the cache is of this generation.
     generation: u64,
-    shared: Arc<Shared>,
+    shared: Arc<SharedTrieCache>,
 }
 
 impl fmt::Debug for CachedBase {
@@ -109,11 +118,12 @@ impl fmt::Debug for CachedBase {
 }
 
 impl CachedBase {
-    /// Starts with an empty cache of at most so many bytes.
+    /// Creates a view with an empty cache of at most `max_bytes`.
     pub(super) fn new(base: Base, max_bytes: usize) -> Self {
-        let shared = Shared {
+        let estimated_entries = max_bytes / TYPICAL_BYTES;
+        let shared = SharedTrieCache {
             generation: RwLock::new(0),
-            entries: Cache::with_weighter(max_bytes / TYPICAL_BYTES, max_bytes as u64, ByMemory),
+            entries: Cache::with_weighter(estimated_entries, max_bytes as u64, MemoryWeighter),
         };
         Self {
             base: Arc::new(base),
@@ -131,23 +141,31 @@ impl CachedBase {
         }
     }
 
-    /// Hands the cache over to the next checkpoint, which is this one after `diff`. Called once.
+    /// Updates the cache to the next checkpoint, which differs from this one by `diff`, and returns
+    /// a view of that checkpoint. Must be called at most once for each checkpoint.
     pub(super) fn followed_by(&self, base: Base, diff: &StateDiff) -> Self {
-        let (shared, generation) = (Arc::clone(&self.shared), self.generation + 1);
-        // From here until this function returns, no view is of the cache's generation.
+        let shared = Arc::clone(&self.shared);
+        let generation = self.generation + 1;
+
+        // No view has the new generation until this function returns. So all readers bypass the
+        // cache while it is only partly updated.
         *shared.generation.write() = generation;
+
         for (key, account) in &diff.accounts {
             update_buckets(&shared.entries, None, *key, *account);
         }
         for (account, slots) in &diff.storage {
             for (slot, value) in slots {
-                let value = (!value.is_zero()).then_some(*value);
-                update_buckets(&shared.entries, Some(*account), *slot, value);
+                // A slot that is set to zero is removed from the trie.
+                let leaf = (!value.is_zero()).then_some(*value);
+                update_buckets(&shared.entries, Some(*account), *slot, leaf);
             }
         }
         for (key, branch) in &diff.branches {
-            replace(&shared.entries, *key, branch.clone().map(Entry::Branch));
+            let node = branch.clone().map(CachedTrieNode::Branch);
+            replace_entry(&shared.entries, *key, node);
         }
+
         Self {
             base: Arc::new(base),
             generation,
@@ -155,70 +173,90 @@ impl CachedBase {
         }
     }
 
-    /// Uses the entries, if they are of this view's checkpoint.
-    fn with_entries<T>(&self, job: impl FnOnce(&Entries) -> T) -> Option<T> {
+    /// Calls `access` with the cache's entries, unless they belong to another checkpoint.
+    fn with_entries<T>(&self, access: impl FnOnce(&TrieCacheEntries) -> T) -> Option<T> {
         let generation = self.shared.generation.read();
-        (*generation == self.generation).then(|| job(&self.shared.entries))
+        (*generation == self.generation).then(|| access(&self.shared.entries))
     }
 
-    fn get(&self, key: &BranchKey) -> Option<Entry> {
+    fn get(&self, key: &BranchKey) -> Option<CachedTrieNode> {
         self.with_entries(|entries| entries.get(key)).flatten()
     }
 
-    /// Visits the leaves of a range: from the cache, or by `scan`, whose result is kept if it is a bucket.
-    fn leaves<V: Value>(
+    /// Visits the leaves in a range of keys, from the cache if possible, and otherwise by
+    /// `scan_store`. `range_key` is the prefix that covers exactly that range, if there is one.
+    fn visit_leaves<V: LeafValue>(
         &self,
-        place: Option<BranchKey>,
-        scan: impl FnOnce(&mut dyn FnMut(B256, V)) -> Result<(), StateError>,
+        range_key: Option<BranchKey>,
+        scan_store: impl FnOnce(&mut dyn FnMut(B256, V)) -> Result<(), StateError>,
         visit: &mut dyn FnMut(B256, V),
     ) -> Result<(), StateError> {
-        let Some(place) = place.filter(|place| place.prefix.len() <= MAX_BUCKET_NIBBLES) else {
-            return scan(visit);
+        let Some(bucket_key) = range_key.filter(|key| key.prefix.len() <= MAX_BUCKET_NIBBLES)
+        else {
+            return scan_store(visit);
         };
-        if let Some(bucket) = self.get(&place).and_then(V::bucket) {
-            bucket.iter().for_each(|(key, value)| visit(*key, *value));
+
+        if let Some(bucket) = self.get(&bucket_key).and_then(V::bucket) {
+            for (key, value) in bucket.iter() {
+                visit(*key, *value);
+            }
             return Ok(());
         }
+
+        // Collect at most one leaf more than a bucket holds. That is enough to notice that the
+        // range is too large to be cached.
         let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize + 1);
-        scan(&mut |key, value| {
-            if is_bucket(&leaves) {
+        scan_store(&mut |key, value| {
+            if fits_in_bucket(&leaves) {
                 leaves.push((key, value));
             }
             visit(key, value);
         })?;
-        if is_bucket(&leaves) {
-            self.with_entries(|entries| entries.insert(place, V::entry(leaves.into())));
+
+        if fits_in_bucket(&leaves) {
+            self.with_entries(|entries| entries.insert(bucket_key, V::entry(leaves.into())));
         }
         Ok(())
     }
 }
 
-fn is_bucket<T>(leaves: &[T]) -> bool {
+fn fits_in_bucket<T>(leaves: &[T]) -> bool {
     leaves.len() as u64 <= BUCKET_LEAVES
 }
 
-/// Sets or removes a leaf in every bucket that covers it.
-fn update_buckets<V: Value>(entries: &Entries, account: Option<B256>, key: B256, value: Option<V>) {
+/// Sets or removes a leaf in every cached bucket that covers its key. `account` selects a storage
+/// trie, or the account trie if it is `None`.
+fn update_buckets<V: LeafValue>(
+    entries: &TrieCacheEntries,
+    account: Option<B256>,
+    key: B256,
+    value: Option<V>,
+) {
     for nibbles in 0..=MAX_BUCKET_NIBBLES {
-        let place = BranchKey::above(account, &key, nibbles);
-        let Some(bucket) = entries.peek(&place).and_then(V::bucket) else {
+        let bucket_key = BranchKey::above(account, &key, nibbles);
+        let Some(bucket) = entries.peek(&bucket_key).and_then(V::bucket) else {
             continue;
         };
-        let below = bucket.iter().filter(|leaf| leaf.0 < key).copied();
-        let above = bucket.iter().filter(|leaf| leaf.0 > key).copied();
-        let leaves: Bucket<V> = below
+
+        let leaves_before = bucket.iter().filter(|leaf| leaf.0 < key).copied();
+        let leaves_after = bucket.iter().filter(|leaf| leaf.0 > key).copied();
+        let leaves: Bucket<V> = leaves_before
             .chain(value.map(|value| (key, value)))
-            .chain(above)
+            .chain(leaves_after)
             .collect();
-        replace(entries, place, is_bucket(&leaves).then(|| V::entry(leaves)));
+
+        // A bucket that has grown too large is removed from the cache.
+        let node = fits_in_bucket(&leaves).then(|| V::entry(leaves));
+        replace_entry(entries, bucket_key, node);
     }
 }
 
-/// Removes an entry first: the cache may refuse the new one.
-fn replace(entries: &Entries, key: BranchKey, entry: Option<Entry>) {
+/// Replaces or removes a cache entry.
+fn replace_entry(entries: &TrieCacheEntries, key: BranchKey, node: Option<CachedTrieNode>) {
+    // Remove the old entry first, so that it cannot remain if the cache refuses the new one.
     entries.remove(&key);
-    if let Some(entry) = entry {
-        entries.insert(key, entry);
+    if let Some(node) = node {
+        entries.insert(key, node);
     }
 }
 
@@ -239,15 +277,15 @@ impl FlatState for CachedBase {
         &self,
         lo: B256,
         hi: B256,
-        f: &mut dyn FnMut(B256, &Account),
+        visit: &mut dyn FnMut(B256, &Account),
     ) -> Result<(), StateError> {
-        self.leaves(
+        self.visit_leaves(
             BranchKey::of_range(None, lo, hi),
-            |each| {
+            |on_leaf| {
                 self.base
-                    .accounts_from(lo, hi, &mut |key, account| each(key, *account))
+                    .accounts_from(lo, hi, &mut |key, account| on_leaf(key, *account))
             },
-            &mut |key, account| f(key, &account),
+            &mut |key, account| visit(key, &account),
         )
     }
 
@@ -256,25 +294,28 @@ impl FlatState for CachedBase {
         account: &B256,
         lo: B256,
         hi: B256,
-        f: &mut dyn FnMut(B256, U256),
+        visit: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError> {
-        let place = BranchKey::of_range(Some(*account), lo, hi);
-        self.leaves(
-            place,
-            |each| self.base.storage_from(account, lo, hi, each),
-            f,
+        self.visit_leaves(
+            BranchKey::of_range(Some(*account), lo, hi),
+            |on_leaf| self.base.storage_from(account, lo, hi, on_leaf),
+            visit,
         )
     }
 
     fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
         match self.get(key) {
-            Some(Entry::Branch(branch)) => return Ok(Some(branch)),
-            Some(Entry::Accounts(_) | Entry::Slots(_)) => return Ok(None),
+            Some(CachedTrieNode::Branch(branch)) => return Ok(Some(branch)),
+            // A prefix whose leaves fit in a bucket has no branch.
+            Some(CachedTrieNode::Accounts(_) | CachedTrieNode::Slots(_)) => return Ok(None),
             None => {}
         }
+
         let branch = self.base.branch(key)?;
         if let Some(branch) = &branch {
-            self.with_entries(|entries| entries.insert(*key, Entry::Branch(Arc::clone(branch))));
+            self.with_entries(|entries| {
+                entries.insert(*key, CachedTrieNode::Branch(Arc::clone(branch)));
+            });
         }
         Ok(branch)
     }

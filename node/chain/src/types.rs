@@ -13,50 +13,56 @@ use axolotl_storage::{Access, block_log::BLOCK_LOG_OPTIONS, state_store::StateHi
 
 use super::epochs::set_of;
 
-/// Memory that a budget leaves for everything but the overlay and the trie cache: pool, connections and answers, under attack.
+/// The part of a memory budget that the overlay and the trie cache do not grow into. It is for the
+/// txpool, connections and responses, even under attack.
 const RESERVED_BYTES: u64 = 320 << 20;
-/// The overlay of a small state.
+/// Size limit of the overlay for a small state.
 const MIN_OVERLAY_BYTES: usize = 8 << 20;
-/// In a large state nearly every change rewrites a page of its own, unless a checkpoint has about as many changes as there are pages.
+/// The overlay grows with the state. In a large state nearly every change rewrites a separate page
+/// of the store, unless a checkpoint has about as many changes as there are pages.
 const OVERLAY_BYTES_PER_LEAF: u64 = 32;
-/// Holds the tries of some ten thousand accounts.
+/// Holds the tries of about ten thousand accounts.
 const MIN_TRIE_CACHE_BYTES: usize = 4 << 20;
 /// Holds about 3,700 transfers: the blocks whose receipts clients are waiting for.
 const MIN_BLOCK_CACHE_BYTES: usize = 4 << 20;
 /// Holds minutes of a busy chain. Older blocks are seldom read twice.
 const MAX_BLOCK_CACHE_BYTES: usize = 256 << 20;
-/// Every chain fills its block cache, so the cache grows only with a budget above that of a small node.
+/// The memory budget of a small node. The block cache grows only with a larger budget, because
+/// every chain fills that cache, however small its state.
 const SMALL_BUDGET_BYTES: u64 = 512 << 20;
 
-/// Sizes and times of the storage.
+/// Configuration of the chain's storage.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
     /// Whether writes reach the disk.
     pub access: Access,
-    /// A checkpoint is written after this many blocks …
+    /// Number of blocks after which a checkpoint is due.
     pub checkpoint_blocks: u64,
-    /// … or this long after the last one …
+    /// Time after the last checkpoint at which the next one is due.
     pub checkpoint_interval: Duration,
-    /// … or when the changes since then fill the overlay, which grows with the state up to this many bytes. When twice as many
-    /// have come together while a checkpoint is being written, publishing waits for it.
+    /// A checkpoint is also due when the overlay, which holds the changes since the last one,
+    /// reaches its size limit. That limit grows with the state, up to this value. If the overlay
+    /// reaches twice its limit while a checkpoint is being written, publishing waits.
     pub max_overlay_bytes: usize,
     /// How far back the state of blocks is kept.
     pub state_history: StateHistory,
-    /// Whether transactions are found by the addresses that take part in them; `None`: as before.
+    /// Whether to index transactions by the addresses that take part in them. `None` keeps the
+    /// store's current setting.
     pub address_index: Option<bool>,
-    /// A chain without a state takes over that of a peer, instead of executing all its blocks, if its log has this many blocks
-    /// or lacks its first blocks ([`Chain::lacks_state`](super::Chain::lacks_state)); `None`: it executes them.
+    /// A chain [without a state](super::Chain::lacks_state) waits for state sync, instead of
+    /// replaying its log, if the log has at least this many blocks or lacks its first blocks. With
+    /// `None` it replays the log.
     pub awaits_state_from: Option<u64>,
-    /// Bytes of a segment of the block log: old blocks are dropped in whole segments.
+    /// Size of a segment of the block log. Old blocks are pruned in whole segments.
     pub segment_bytes: u64,
-    /// Bytes of decoded blocks that are kept: by default a second of a busy chain.
+    /// Size of the cache of decoded blocks. The default holds a second of a busy chain.
     pub block_cache_bytes: usize,
-    /// Cache of the state store, bytes. It is small, since the system's page cache lies below it.
+    /// Size of the state store's own cache. It is small, since the system's page cache backs it.
     pub store_cache_bytes: usize,
-    /// Cache of decoded branches and buckets, bytes.
+    /// Size of the cache of decoded trie nodes.
     pub trie_cache_bytes: usize,
-    /// Memory of copied entries at which they are written, bytes: by default some 40,000 accounts. One batch is written while
-    /// the next one arrives, and a crash costs both.
+    /// Size of the batches in which state sync writes the copied state: by default about 40,000
+    /// accounts. One batch is written while the next one arrives, and a crash loses both.
     pub copy_batch_bytes: usize,
 }
 
@@ -80,35 +86,42 @@ impl Default for StorageOptions {
 }
 
 impl StorageOptions {
-    /// Returns the options for a node that may use so much memory, bytes. Only a large state takes all that they allow.
-    pub fn within(memory: u64) -> Self {
-        let spare = usize::try_from(memory.saturating_sub(RESERVED_BYTES)).unwrap_or(usize::MAX);
-        let extra =
-            usize::try_from(memory.saturating_sub(SMALL_BUDGET_BYTES)).unwrap_or(usize::MAX);
+    /// Returns the options for a node that may use `budget_bytes` of memory. Only a large state
+    /// uses all that they allow.
+    pub fn within(budget_bytes: u64) -> Self {
+        let budget_above = |threshold: u64| {
+            usize::try_from(budget_bytes.saturating_sub(threshold)).unwrap_or(usize::MAX)
+        };
+        let unreserved_bytes = budget_above(RESERVED_BYTES);
+        let extra_block_cache_bytes = budget_above(SMALL_BUDGET_BYTES) / 32;
+
         Self {
-            block_cache_bytes: MAX_BLOCK_CACHE_BYTES.min(MIN_BLOCK_CACHE_BYTES + extra / 32),
-            // Up to three overlays are in memory while a checkpoint is written.
-            max_overlay_bytes: MIN_OVERLAY_BYTES + spare / 8,
-            trie_cache_bytes: MIN_TRIE_CACHE_BYTES + spare / 2,
+            block_cache_bytes: MAX_BLOCK_CACHE_BYTES
+                .min(MIN_BLOCK_CACHE_BYTES + extra_block_cache_bytes),
+            // While a checkpoint is written, up to three times this limit is in memory.
+            max_overlay_bytes: MIN_OVERLAY_BYTES + unreserved_bytes / 8,
+            trie_cache_bytes: MIN_TRIE_CACHE_BYTES + unreserved_bytes / 2,
             ..Self::default()
         }
     }
 
-    /// Returns the size of the overlay for a state of so many accounts and slots.
+    /// Returns the size limit of the overlay for a state with `leaves` accounts and slots.
     pub(super) fn overlay_bytes(&self, leaves: u64) -> usize {
-        let wanted = usize::try_from(leaves.saturating_mul(OVERLAY_BYTES_PER_LEAF));
-        let wanted = wanted.unwrap_or(usize::MAX).max(MIN_OVERLAY_BYTES);
-        wanted.min(self.max_overlay_bytes)
+        let proportional_bytes =
+            usize::try_from(leaves.saturating_mul(OVERLAY_BYTES_PER_LEAF)).unwrap_or(usize::MAX);
+        proportional_bytes
+            .max(MIN_OVERLAY_BYTES)
+            .min(self.max_overlay_bytes)
     }
 }
 
-/// The state of block 0, from which a new state store is made.
+/// The state of the genesis block, with which a new state store is filled.
 #[derive(Clone, Debug)]
 pub enum GenesisState {
-    /// As a difference to nothing, in memory.
+    /// The state in memory, as a diff against the empty state.
     Diff(StateDiff),
-    /// In the genesis document with this path, which is read when the store is new. It may be missing: the chain takes over the
-    /// state of a peer then.
+    /// The path of the genesis document, which is read only if the store is new. If the file is
+    /// missing, the chain waits for state sync.
     File(PathBuf),
 }
 
@@ -121,63 +134,64 @@ impl From<StateDiff> for GenesisState {
 /// Progress of the replay when the chain is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replay {
-    /// Blocks executed again.
+    /// Number of blocks that have been executed again so far.
     pub done: u64,
-    /// Blocks after the last checkpoint.
+    /// Number of blocks above the last checkpoint.
     pub total: u64,
 }
 
-/// The end of the chain.
+/// The last block of the chain, and the validators that govern the next one.
 #[derive(Clone, Debug)]
 pub struct Head {
     /// Header of the block.
     pub header: Header,
     /// Hash of the block.
     pub hash: B256,
-    /// The certificate that made it final. Block 0 has none; nor has a block that was adopted, or
-    /// whose record is damaged.
+    /// The certificate that made the block final. `None` for the genesis block, for a block that a
+    /// record adopted, and for a block that is damaged in the log.
     pub certificate: Option<CommitCertificate>,
     /// The validators that vote on the next block.
     pub validators: Arc<ValidatorSet>,
-    /// The validators whose epoch ended at this block, if one did: by a record in the block, or by a
-    /// recovery or forced record on top of it.
+    /// The validators whose epoch ended at this block, if one did: by a record in the block, or by
+    /// a recovery or forced record on top of it.
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// The recovery or forced record that is in force and that the next block must carry.
     pub due: Option<Arc<SignedRecord>>,
-    /// The validator that built the block; block 0 has none.
+    /// The validator that built the block. `None` for the genesis block.
     pub last_builder: Option<PublicKey>,
-    /// Highest generation of the authorities that signed the records up to here: the offline keys have replaced all
-    /// authorities below it.
+    /// Highest generation of the authorities that signed the records up to this block. All
+    /// authorities of lower generations have been replaced.
     pub generation: u64,
 }
 
 impl Head {
-    /// Height of the block.
+    /// Returns the height of the block.
     pub fn height(&self) -> Height {
         Height(self.header.number)
     }
 }
 
-/// A block with what belongs to it.
+/// A decoded block, with its receipts and proof.
 #[derive(Clone, Debug)]
 pub struct StoredBlock {
     /// The block.
     pub block: Block,
-    /// Its hash.
+    /// Hash of the block.
     pub hash: B256,
     /// Receipts of its transactions, in their order.
     pub receipts: Vec<Receipt>,
-    /// Proof of finality; block 0 has none.
+    /// Proof of finality. `None` for the genesis block.
     pub proof: Option<BlockProof>,
-    /// The block was fetched again after its record was damaged, and no peer had its receipts.
+    /// Whether the block is stored without its receipts, for example because it was damaged and no
+    /// peer had them.
     pub receipts_lost: bool,
 }
 
-/// A block as it lies in the log.
+/// An encoded block with its proof and epoch records, as nodes pass it to each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawBlock {
-    /// The recovery and forced records that took force between the block before and this one, in order; or above this one,
-    /// where its state is served.
+    /// The recovery and forced records that took effect between the parent and this block, in
+    /// order. The block whose state is served for state sync has those above it, if there are any.
     pub records: Vec<Arc<SignedRecord>>,
     /// The encoded block.
     pub block: Bytes,
@@ -186,46 +200,57 @@ pub struct RawBlock {
 }
 
 impl RawBlock {
-    /// Returns the newest epoch that proves the block, if all that comes with it holds.
+    /// Returns the newest epoch that vouches for the block, assuming that its proof and records are
+    /// valid. Nothing is verified here.
     pub fn epoch(&self, spec: &ChainSpec) -> Epoch {
-        let carried = read_planned(&self.block).map(|signed| signed.record);
-        // No larger record is accepted.
-        let carried = carried.filter(|record| record.members.len() <= MAX_MEMBERS);
-        carried.map_or_else(
-            || self.epoch_of_proof(),
-            |record| self.epoch_under(&set_of(spec, &record)),
-        )
-    }
-
-    /// Returns the newest epoch that proves the block, given the validators that govern the next one. A quorum of them may have
-    /// signed this one in the epoch before: those who could forge that could forge the next block, too.
-    pub(crate) fn epoch_under(&self, next: &ValidatorSet) -> Epoch {
-        let certificate = self.proof.certificate().into_iter();
-        let signers = certificate.flat_map(|certificate| &certificate.signatures);
-        let of_next = signers.filter(|(signer, _)| next.contains(signer)).count();
-        let proven = self.epoch_of_proof();
-        if of_next >= next.quorum() {
-            proven.max(next.epoch())
-        } else {
-            proven
+        // Ignore a record with too many members, which no validator would accept.
+        match read_planned(&self.block) {
+            Some(signed) if signed.record.members.len() <= MAX_MEMBERS => {
+                self.epoch_under(&set_of(spec, &signed.record))
+            }
+            _ => self.epoch_of_proof(),
         }
     }
 
-    /// Returns the epoch of the proof, or of the newest record above the block, which names it as its base.
+    /// Returns the newest epoch that vouches for the block, given the validators of the next block.
+    ///
+    /// The epoch of `next_validators` counts if a quorum of them signed this block, even though
+    /// they did so in the epoch before. An attacker with those keys could forge the next block too.
+    pub(crate) fn epoch_under(&self, next_validators: &ValidatorSet) -> Epoch {
+        let signers_in_next_epoch = self.proof.certificate().map_or(0, |certificate| {
+            certificate
+                .signatures
+                .iter()
+                .filter(|(signer, _)| next_validators.contains(signer))
+                .count()
+        });
+
+        let proof_epoch = self.epoch_of_proof();
+        if signers_in_next_epoch >= next_validators.quorum() {
+            proof_epoch.max(next_validators.epoch())
+        } else {
+            proof_epoch
+        }
+    }
+
+    /// Returns the highest epoch of the proof and of the records whose base is this block.
     fn epoch_of_proof(&self) -> Epoch {
-        let proven = match &self.proof {
+        let proof_epoch = match &self.proof {
             BlockProof::Certificate(certificate) => certificate.epoch,
             BlockProof::Record(signed) => signed.record.number,
         };
-        let records = self.records.iter().map(|signed| &signed.record);
-        let above = records.filter(|record| record.base_height == self.proof.height());
-        above.map(|record| record.number).fold(proven, Epoch::max)
+
+        self.records
+            .iter()
+            .filter(|signed| signed.record.base_height == self.proof.height())
+            .map(|signed| signed.record.number)
+            .fold(proof_epoch, Epoch::max)
     }
 
-    /// Returns the approximate size on the wire, bytes.
+    /// Returns the approximate size on the wire, in bytes.
     pub fn size(&self) -> usize {
-        let records: usize = self.records.iter().map(|record| record.size()).sum();
-        self.block.len() + self.proof.size() + records
+        let record_bytes: usize = self.records.iter().map(|record| record.size()).sum();
+        self.block.len() + self.proof.size() + record_bytes
     }
 }
 
@@ -236,15 +261,15 @@ pub struct ChainStats {
     pub head: u64,
     /// Height of the last checkpoint.
     pub checkpoint: u64,
-    /// Blocks over the last checkpoint.
+    /// Number of blocks since the last checkpoint.
     pub overlay_blocks: u64,
-    /// Bytes over the last checkpoint.
+    /// Size of the changes in memory since the last checkpoint.
     pub overlay_bytes: usize,
-    /// Oldest block whose state is kept.
+    /// Lowest height whose state is kept.
     pub oldest_state: u64,
-    /// Decoded blocks that are kept.
+    /// Number of blocks in the block cache.
     pub cached_blocks: usize,
-    /// Bytes that this takes.
+    /// Approximate memory of the blocks in the block cache.
     pub cached_bytes: usize,
     /// Bytes of the block log.
     pub block_log_bytes: u64,
@@ -264,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_state_takes_what_the_budget_allows() {
+    fn the_overlay_grows_with_the_state_up_to_the_memory_budget() {
         let sizes = |budget_mib: u64, leaves| {
             let options = StorageOptions::within(budget_mib << 20);
             (

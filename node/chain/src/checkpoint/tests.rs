@@ -24,7 +24,7 @@ fn a_checkpoint_pauses_after_each_slice_of_work() {
 }
 
 #[test]
-fn a_hurried_checkpoint_stops_pausing() {
+fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
     let (leisure, hurry) = mpsc::sync_channel(0);
     let mut checkpointer = Checkpointer::new(0);
     checkpointer.leisure = Some(leisure);
@@ -42,7 +42,7 @@ fn a_hurried_checkpoint_stops_pausing() {
 }
 
 #[test]
-fn joiners_get_one_new_checkpoint_in_each_interval() {
+fn joining_nodes_can_trigger_only_one_checkpoint_per_interval() {
     let (mut checkpointer, start) = (Checkpointer::new(0), Instant::now());
     for (seconds, head, expected) in [(0, 5, 5), (29, 9, 5), (30, 12, 12), (59, 20, 12)] {
         let now = start + Duration::from_secs(seconds);

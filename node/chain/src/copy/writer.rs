@@ -1,7 +1,8 @@
-//! Writes the verified parts of a copy in batches, on a thread of its own, while the next parts arrive.
+//! Writes the verified parts of a state sync in batches, on a separate thread, while further parts
+//! arrive.
 //!
-//! One batch is written at a time, in one transaction with the progress up to its last part. So the stored progress never names
-//! a part that the store lacks.
+//! One batch is written at a time, in one transaction with the progress up to its last part. So the
+//! saved progress never includes a part that the store lacks.
 
 use std::{
     collections::BTreeSet,
@@ -16,24 +17,27 @@ use axolotl_storage::state_store::{Base, StateStore, StoreError, diff_bytes};
 
 use crate::{FatalFault, StorageError};
 
-/// The store of a copy, and the parts on their way into it.
+/// Owns the download store, and the parts that are not written to it yet.
 #[derive(Debug)]
 pub(super) struct CopyWriter {
     store: Arc<StateStore>,
     /// The parts of the next batch. They have no key in common, so they need no merging.
     parts: Vec<StateDiff>,
+    /// Size of those parts in memory.
     bytes: usize,
+    /// Size at which the next batch is full.
     batch_bytes: usize,
-    /// Hashes of the codes in the next batch.
+    /// Hashes of the contract code in the next batch.
     codes: BTreeSet<B256>,
-    /// The batch that was started last.
-    writing: Option<Batch>,
+    /// The batch that was started last, until its thread is joined.
+    writing: Option<StartedBatch>,
 }
 
+/// A batch that was handed to a writing thread.
 #[derive(Debug)]
-struct Batch {
+struct StartedBatch {
     thread: JoinHandle<Result<(), StoreError>>,
-    /// Hashes of its codes.
+    /// Hashes of the contract code in the batch.
     codes: BTreeSet<B256>,
 }
 
@@ -53,12 +57,14 @@ impl CopyWriter {
         Arc::clone(&self.store)
     }
 
-    /// Returns whether a code is stored, or on its way. The answer must not depend on how far the thread has come: a snapshot
-    /// file holds the answers to one fixed series of requests.
-    pub(super) fn has_code(&self, stored: &Base, hash: &B256) -> Result<bool, StateError> {
-        let is_writing = |batch: &Batch| batch.codes.contains(hash);
-        let is_on_its_way = self.codes.contains(hash) || self.writing.iter().any(is_writing);
-        Ok(is_on_its_way || stored.code(hash)?.is_some())
+    /// Returns whether the contract code with this hash is in the store or in an unwritten batch.
+    ///
+    /// The result decides which code is requested, and must not depend on the progress of the
+    /// writing thread: a snapshot file holds the answers to one fixed series of requests.
+    pub(super) fn has_code(&self, store_view: &Base, hash: &B256) -> Result<bool, StateError> {
+        let is_in_batch = self.codes.contains(hash)
+            || self.writing.iter().any(|batch| batch.codes.contains(hash));
+        Ok(is_in_batch || store_view.code(hash)?.is_some())
     }
 
     /// Adds a part to the next batch.
@@ -68,37 +74,44 @@ impl CopyWriter {
         self.parts.push(part);
     }
 
-    /// Returns whether the next batch is due.
+    /// Returns whether the next batch is large enough to be written.
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= self.batch_bytes
     }
 
-    /// Waits for the last batch, and starts to write the next one with this progress.
+    /// Waits for the previous batch, then starts to write the next one together with `progress`.
     pub(super) fn start(&mut self, progress: Vec<u8>) -> Result<(), StorageError> {
         self.wait()?;
-        let (store, parts) = (self.store(), mem::take(&mut self.parts));
+
+        let store = self.store();
+        let parts = mem::take(&mut self.parts);
         let thread = thread::Builder::new()
             .name("state-sync".into())
             .spawn(move || store.add_copied(&parts, &progress))
             .map_err(|error| StorageError::fatal(FatalFault::Thread(error)))?;
-        let codes = mem::take(&mut self.codes);
-        self.writing = Some(Batch { thread, codes });
+
+        self.writing = Some(StartedBatch {
+            thread,
+            codes: mem::take(&mut self.codes),
+        });
         self.bytes = 0;
         Ok(())
     }
 
     /// Waits until the batch that was started last is durable.
     pub(super) fn wait(&mut self) -> Result<(), StorageError> {
-        match self.writing.take().map(|batch| batch.thread.join()) {
-            None => Ok(()),
-            Some(Ok(written)) => Ok(written?),
-            Some(Err(_)) => Err(StorageError::fatal(FatalFault::Panic)),
+        let Some(batch) = self.writing.take() else {
+            return Ok(());
+        };
+        match batch.thread.join() {
+            Ok(write_result) => Ok(write_result?),
+            Err(_) => Err(StorageError::fatal(FatalFault::Panic)),
         }
     }
 }
 
 impl Drop for CopyWriter {
-    /// The next copy opens the same file.
+    /// Waits for the writing thread, because the next state sync opens the same file.
     fn drop(&mut self) {
         if let Err(error) = self.wait() {
             tracing::warn!(%error, "cannot write the last parts of an abandoned state sync");

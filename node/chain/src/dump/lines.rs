@@ -1,6 +1,10 @@
-//! The text of `geth dump`: a line with the state root and, unlike geth's, the block; then a line for each account, in the order of their keys.
+//! The text format of `geth dump`: one JSON object per line.
 //!
-//! A line may have millions of slots, so it is written piece by piece. No value needs escaping.
+//! The first line has the state root and, unlike geth's, identifies the block. A line for each
+//! account follows, in the order of the accounts' hashed addresses.
+//!
+//! An account may have millions of slots, so its line is written piece by piece instead of being
+//! built in memory. No value needs escaping.
 
 use std::io::{BufWriter, Write};
 
@@ -14,7 +18,8 @@ use axolotl_storage::preimages::SortedPreimages;
 
 use super::{DumpContents, DumpError};
 
-/// Writes a state, and checks what was written against the root in `header`. Reports the number of accounts and slots.
+/// Writes a state, and checks the output against the state root in `header`. Calls `report` with
+/// the number of accounts and slots that are written so far.
 pub(super) fn write(
     state: &dyn FlatState,
     header: &Header,
@@ -22,36 +27,42 @@ pub(super) fn write(
     out: &mut dyn Write,
     report: &mut dyn FnMut(u64),
 ) -> Result<DumpContents, DumpError> {
-    let mut lines = Lines {
+    let mut writer = DumpLineWriter {
         state,
         preimages,
         out: BufWriter::new(out),
         contents: DumpContents::default(),
         report,
     };
+
     let expected = header.state_root;
     writeln!(
-        lines.out,
+        writer.out,
         r#"{{"root":"{expected}","head":{{"number":{},"hash":"{}","timestamp":{}}}}}"#,
         header.number,
         header.hash_slow(),
         header.timestamp
     )?;
-    let mut root = AccountsRoot::default();
-    while let Some((key, address)) = lines.preimages.next_account()? {
+
+    // The preimages include every account that ever existed. Deleted accounts are skipped.
+    let mut state_root = AccountsRoot::default();
+    while let Some((key, address)) = writer.preimages.next_account()? {
         if let Some(account) = state.account(&key)? {
-            root.push(key, lines.account(key, address, account)?);
+            let written_account = writer.write_account(key, address, account)?;
+            state_root.push(key, written_account);
         }
     }
-    let found = root.finish();
+
+    let found = state_root.finish();
     if found != expected {
         return Err(DumpError::Root { found, expected });
     }
-    lines.out.flush()?;
-    Ok(lines.contents)
+    writer.out.flush()?;
+    Ok(writer.contents)
 }
 
-struct Lines<'a, W> {
+/// Writes the lines of accounts, and counts what it has written.
+struct DumpLineWriter<'a, W> {
     state: &'a dyn FlatState,
     preimages: SortedPreimages,
     out: W,
@@ -59,9 +70,10 @@ struct Lines<'a, W> {
     report: &'a mut dyn FnMut(u64),
 }
 
-impl<W: Write> Lines<'_, W> {
-    /// Writes an account, and returns it with the hashes of the code and storage that were written.
-    fn account(
+impl<W: Write> DumpLineWriter<'_, W> {
+    /// Writes the line of an account. Returns the account with its code hash and storage root
+    /// recomputed from the output, so that an omission changes the state root.
+    fn write_account(
         &mut self,
         key: B256,
         address: Address,
@@ -72,39 +84,50 @@ impl<W: Write> Lines<'_, W> {
             r#"{{"balance":"{}","nonce":{},"root":"{}","codeHash":"{}""#,
             account.balance, account.nonce, account.storage_root, account.code_hash
         )?;
+
         if account.has_code() {
             let code = self.state.code(&account.code_hash)?.unwrap_or_default();
             write!(self.out, r#","code":"{code}""#)?;
             account.code_hash = keccak256(&code);
         }
-        account.storage_root = self.storage(&key)?;
+        account.storage_root = self.write_storage(&key)?;
         writeln!(self.out, r#","address":"{address:#x}","key":"{key}"}}"#)?;
+
         self.contents.accounts += 1;
         self.report_progress();
         Ok(account)
     }
 
-    /// Writes the field `storage`, unless it is empty, and returns its root.
-    fn storage(&mut self, account: &B256) -> Result<B256, DumpError> {
-        let mut root = StorageRoot::default();
-        let mut is_open = false;
-        while let Some((key, slot)) = self.preimages.next_slot(account)? {
-            let value = self.state.storage(account, &key)?;
+    /// Writes an account's field `storage`, unless it is empty. Returns the storage root.
+    fn write_storage(&mut self, account_key: &B256) -> Result<B256, DumpError> {
+        let mut storage_root = StorageRoot::default();
+        let mut has_opened_field = false;
+
+        while let Some((key, slot)) = self.preimages.next_slot(account_key)? {
+            // The preimages include slots that have been cleared since they were written.
+            let value = self.state.storage(account_key, &key)?;
             if value.is_zero() {
                 continue;
             }
-            let before = if is_open { "," } else { r#","storage":{"# };
-            is_open = true;
+
+            let prefix = if has_opened_field {
+                ","
+            } else {
+                r#","storage":{"#
+            };
+            has_opened_field = true;
             let digits = hex::encode(value.to_be_bytes_trimmed_vec());
-            write!(self.out, r#"{before}"{slot}":"{digits}""#)?;
-            root.push(key, value);
+            write!(self.out, r#"{prefix}"{slot}":"{digits}""#)?;
+
+            storage_root.push(key, value);
             self.contents.slots += 1;
             self.report_progress();
         }
-        if is_open {
+
+        if has_opened_field {
             self.out.write_all(b"}")?;
         }
-        Ok(root.finish())
+        Ok(storage_root.finish())
     }
 
     fn report_progress(&mut self) {

@@ -1,6 +1,8 @@
-//! Finds every address and slot that the state ever held, by executing the chain again from its genesis.
+//! Finds every address and slot that the state ever held, by executing the chain again from its
+//! genesis.
 //!
-//! The state follows from the blocks alone: recoveries and restarts change only who signs them.
+//! The state depends on the blocks alone. Recoveries and restarts change only who signs the blocks,
+//! so the replay can ignore them.
 
 use std::path::Path;
 
@@ -15,53 +17,56 @@ use axolotl_storage::{
 use super::{DumpError, DumpProgress};
 use crate::{Inner, Replay, StorageError, open::STATE_FILE};
 
-/// Changes that are written to the scratch store at once, bytes. Tests write every few blocks.
+/// Bytes of state changes that are collected before they are written to the scratch store. The
+/// value for tests makes them write every few blocks.
 const BATCH_BYTES: usize = if cfg!(test) { 2 << 10 } else { 16 << 20 };
 
-/// Returns the preimages of the genesis and of the blocks up to `head`.
+/// Returns the addresses and slots that the genesis and the blocks up to `head_height` created.
 pub(super) fn preimages(
     chain: &Inner,
-    head: u64,
-    genesis: &Path,
-    scratch: &Path,
+    head_height: u64,
+    genesis_path: &Path,
+    scratch_dir: &Path,
     report: &mut dyn FnMut(DumpProgress),
 ) -> Result<Preimages, DumpError> {
-    let cache_bytes = chain.options.store_cache_bytes;
     let store = StateStore::open(
-        &scratch.join(STATE_FILE),
-        cache_bytes,
+        &scratch_dir.join(STATE_FILE),
+        chain.options.store_cache_bytes,
         StateHistory::Blocks(0),
     )?;
-    let (root, mut preimages) =
-        load_with_preimages(genesis, scratch, &store).map_err(StorageError::fatal)?;
-    if root != chain.spec.genesis_block.header.state_root {
-        let path = genesis.to_owned();
+    let (genesis_root, mut preimages) =
+        load_with_preimages(genesis_path, scratch_dir, &store).map_err(StorageError::fatal)?;
+    if genesis_root != chain.spec.genesis_block.header.state_root {
+        let path = genesis_path.to_owned();
         return Err(DumpError::OtherGenesis { path });
     }
-    let mut base = store.base()?.1;
+
+    let mut store_view = store.base()?.1;
     let mut pending = Pending::default();
     let origin = chain.spec.origin();
-    let total = origin.blocks_up_to(Height(head));
+    let total = origin.blocks_up_to(Height(head_height));
     for done in 1..=total {
         let height = Height(origin.height().0 + done);
-        let state = Overlay::new(&base, &pending.diff);
-        let executed = reexecute_block(&chain.spec, &block(chain, height)?, &state);
-        let executed = executed.map_err(|error| match error {
-            ExecutionError::State(error) => DumpError::State(error),
-            why => DumpError::Replay {
-                height,
-                why: Box::new(why),
-            },
-        })?;
+        let state = Overlay::new(&store_view, &pending.diff);
+        let executed = match reexecute_block(&chain.spec, &read_block(chain, height)?, &state) {
+            Ok(executed) => executed,
+            Err(ExecutionError::State(error)) => return Err(DumpError::State(error)),
+            Err(error) => {
+                let why = Box::new(error);
+                return Err(DumpError::Replay { height, why });
+            }
+        };
+
         for (address, slot) in executed.created {
             preimages.add(&address, slot)?;
         }
         pending.add(executed.diff);
+
         if pending.bytes >= BATCH_BYTES {
-            // While a view is held, the file cannot reuse the pages that it shows.
-            drop(base);
+            // Release the view before writing: the store cannot reuse pages that a view refers to.
+            drop(store_view);
             store.add_copied(&[pending.diff], &[])?;
-            base = store.base()?.1;
+            store_view = store.base()?.1;
             pending = Pending::default();
         }
         report(DumpProgress::Replaying(Replay { done, total }));
@@ -69,7 +74,7 @@ pub(super) fn preimages(
     Ok(preimages)
 }
 
-fn block(chain: &Inner, height: Height) -> Result<Block, DumpError> {
+fn read_block(chain: &Inner, height: Height) -> Result<Block, DumpError> {
     match chain.stored(height) {
         Ok(Some(stored)) => Ok(stored.block),
         Ok(None) | Err(StorageError::Damaged { .. }) => Err(DumpError::MissingBlock(height)),

@@ -104,7 +104,7 @@ fn carry(chain: &Chain, number: u64, kind: RecordKind) {
 }
 
 #[test]
-fn accounts_have_the_fields_of_geth() {
+fn dumped_accounts_have_the_same_fields_as_in_a_geth_dump() {
     let (_dir, chain) = new_chain();
     let accounts = dumped(&chain).unwrap();
     let state = chain.state(Height(0)).unwrap();
@@ -137,7 +137,7 @@ fn cleared_slots_are_left_out_and_rewritten_ones_appear_once() {
 }
 
 #[test]
-fn creations_self_destructs_and_delegations_are_followed() {
+fn a_dump_reflects_contract_creations_self_destructs_and_delegations() {
     let (_dir, chain) = new_chain();
     let owner = signer(40);
     let authorization = Authorization {
@@ -174,7 +174,7 @@ fn creations_self_destructs_and_delegations_are_followed() {
 }
 
 #[test]
-fn schedules_roles_and_rewards_of_records_are_dumped() {
+fn fork_schedules_roles_and_rewards_set_by_epoch_records_are_dumped() {
     let (_dir, chain) = new_chain();
     let [treasury, administrator] = [0x7e, 0xad].map(Address::repeat_byte);
     let (fork, height) = (Fork::OSAKA, Height(3));
@@ -234,7 +234,7 @@ fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
 }
 
 #[test]
-fn pruned_history_is_reported() {
+fn dumping_a_pruned_chain_fails_and_names_its_oldest_block() {
     let (_dir, chain) = new_chain();
     for _ in 0..MIN_BLOCKS + 300 {
         append(&chain, Vec::new(), Vec::new());
@@ -249,7 +249,7 @@ fn pruned_history_is_reported() {
 }
 
 #[test]
-fn another_genesis_is_refused() {
+fn a_dump_refuses_a_genesis_document_with_different_accounts() {
     let (_dir, chain) = new_chain();
     let mut genesis = chain.spec().genesis.value().clone();
     genesis["alloc"][STORE.to_string()]["balance"] = json!("0x2");

@@ -139,7 +139,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn every_height_is_as_it_was(
+    fn state_and_proofs_are_correct_at_every_retained_height(
         history in prop::collection::vec((changes(), any::<bool>()), 1..10),
         (keep, kept) in keeps(),
     ) {
@@ -164,7 +164,7 @@ proptest! {
 }
 
 #[test]
-fn a_time_keeps_so_many_seconds_and_some_blocks() {
+fn time_based_state_history_keeps_its_duration_and_a_minimum_number_of_blocks() {
     let dir = tempfile::tempdir().unwrap();
     for (seconds, oldest) in [(0, 300 - 128), (2_000, 99), (3_000, 0)] {
         let keep = StateHistory::Time(std::time::Duration::from_secs(seconds));

@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn checkpoints_are_measured() {
+fn writing_a_checkpoint_records_its_duration() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
         checkpoint_blocks: 2,

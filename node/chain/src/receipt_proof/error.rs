@@ -7,13 +7,13 @@ use axolotl_common::{Hash, Height};
 use super::MAX_PROOF_BYTES;
 use crate::FollowFault;
 
-/// Most characters of a parser's message, which may quote the input.
+/// Limit on the length of a parser's message, which may quote untrusted input.
 const MAX_DETAIL_CHARS: usize = 200;
 
 /// Why a proof is refused.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProofError {
-    /// See [`MAX_PROOF_BYTES`].
+    /// The proof exceeds [`MAX_PROOF_BYTES`].
     #[error("not a receipt proof: larger than {} MiB", MAX_PROOF_BYTES >> 20)]
     TooLarge,
     /// A part is missing or cannot be decoded.
@@ -25,10 +25,10 @@ pub enum ProofError {
     /// The format is unknown.
     #[error("the proof has the unknown version {0}; verify it with a newer release")]
     Version(u64),
-    /// The caller named nothing that it trusts.
+    /// The caller passed neither a genesis hash nor a trusted block.
     #[error("nothing to verify against; pass --genesis-hash or --trusted-block")]
     NoTrust,
-    /// The proof claims this genesis instead of the trusted one.
+    /// The proof states this genesis hash instead of the trusted one.
     #[error("the proof is from another chain: it claims the genesis {0}")]
     OtherGenesis(Hash),
     /// The proof contradicts the trusted block or one of its ancestors.
@@ -41,7 +41,8 @@ pub enum ProofError {
         "the proof does not include the trusted block {0}; save it again with the same --trusted-block"
     )]
     TrustedBlockMissing(Height),
-    /// Anybody can invent a genesis whose validators sign the trusted block.
+    /// Nothing links the trusted block to the receipt or to the genesis. Signatures on the trusted
+    /// block prove nothing then, because anybody can invent a genesis whose validators sign it.
     #[error(
         "no parent hashes link the trusted block {0} to the receipt, an epoch record or the genesis; add --genesis-hash"
     )]
@@ -49,7 +50,7 @@ pub enum ProofError {
     /// A block or a record does not follow from the genesis.
     #[error("finality is not proven: {0}")]
     NotFinal(FollowFault),
-    /// A block carries a record that has not taken effect, or is of a later release.
+    /// A block carries a record that did not take effect, or that only a later release can decode.
     #[error("finality is not proven: block {0} carries a record that is unknown or out of place")]
     StrayRecord(Height),
     /// A trie path is invalid, or its block is missing.
@@ -58,6 +59,8 @@ pub enum ProofError {
 }
 
 impl ProofError {
+    /// Wraps a parser's error. Its text may quote untrusted input, so it is shortened and stripped
+    /// of control characters.
     pub(super) fn malformed(cause: impl Display) -> Self {
         let detail = cause
             .to_string()
@@ -68,7 +71,7 @@ impl ProofError {
         Self::Malformed { detail }
     }
 
-    /// Returns a stable name, for programs.
+    /// Returns a stable code by which programs can identify the error.
     pub fn code(&self) -> &'static str {
         match self {
             Self::TooLarge => "too_large",

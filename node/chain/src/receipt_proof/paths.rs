@@ -8,24 +8,29 @@ use alloy_trie::{
     root::adjust_index_for_rlp,
 };
 
-fn key(index: usize) -> Nibbles {
+fn trie_key(index: usize) -> Nibbles {
     Nibbles::unpack(alloy_rlp::encode(index))
 }
 
-/// Returns the paths to the items at `indexes`.
+/// Builds the trie of `items`, and returns the path from its root to each item at `indexes`.
 pub(super) fn paths<T, V: AsRef<[u8]>, const N: usize>(
     items: &[T],
     encode: impl Fn(&T) -> V,
     indexes: [usize; N],
 ) -> [Vec<Bytes>; N] {
-    let keys = indexes.map(key);
+    let keys = indexes.map(trie_key);
     let mut builder = HashBuilder::default().with_proof_retainer(ProofRetainer::new(keys.to_vec()));
+
+    // The builder needs leaves in the order of their keys, in which RLP puts index 0 after 127.
     for position in 0..items.len() {
         let index = adjust_index_for_rlp(position, items.len());
-        builder.add_leaf(key(index), encode(&items[index]).as_ref());
+        builder.add_leaf(trie_key(index), encode(&items[index]).as_ref());
     }
+
+    // The root itself is not needed, but computing it completes the retained nodes.
     builder.root();
     let nodes = builder.take_proof_nodes();
+
     keys.map(|key| {
         nodes
             .matching_nodes_sorted(&key)
@@ -35,11 +40,14 @@ pub(super) fn paths<T, V: AsRef<[u8]>, const N: usize>(
     })
 }
 
-/// Returns the item that a path proves. Items have more than 32 bytes, so a leaf is never embedded in its parent.
+/// Returns the item at `index` in the trie with this root, or `None` if `path` does not prove it.
 pub(super) fn proven(root: B256, index: usize, path: &[Bytes]) -> Option<&[u8]> {
+    // The last node must be the leaf, an RLP list of key and value. Transactions and receipts have
+    // more than 32 bytes, so a leaf is never embedded in its parent.
     let mut leaf = Header::decode_bytes(&mut &path.last()?[..], true).ok()?;
     let _key = Header::decode_bytes(&mut leaf, false).ok()?;
     let value = Header::decode_bytes(&mut leaf, false).ok()?;
-    verify_proof(root, key(index), Some(value.to_vec()), path).ok()?;
+
+    verify_proof(root, trie_key(index), Some(value.to_vec()), path).ok()?;
     Some(value)
 }

@@ -1,4 +1,4 @@
-//! Makes the pages of a proof. No state is kept between pages, so each may come from another node.
+//! Builds the pages of a proof. No state is kept between pages, so each may come from another node.
 
 use std::collections::BTreeSet;
 
@@ -10,24 +10,27 @@ use serde::{Deserialize, Serialize};
 use super::{ClaimedGenesis, Inclusion, LightBlock, ReceiptProof, VERSION, paths::paths};
 use crate::{Chain, RawBlock, StorageError, StoredBlock};
 
-/// Most blocks and headers in a page: under 2 MB of JSON with four validators.
-const PAGE_ITEMS: usize = 512;
-/// A page ends once its blocks have so many bytes. With a block's largest logs it then fits the default limit of a response.
-const PAGE_BYTES: usize = 2 << 20;
-/// It also ends after reading so many bytes, since a header is read with its whole block.
-const PAGE_READ_BYTES: usize = 16 << 20;
-/// Most headers in a proof: a third of [`MAX_PROOF_BYTES`](super::MAX_PROOF_BYTES), and about a day of an idle chain.
+/// Limit on the blocks and headers in a page: under 2 MB of JSON with four validators.
+const MAX_PAGE_ITEMS: usize = 512;
+/// A page ends once its blocks have this many bytes. Even with the largest logs that a block can
+/// have, the page then fits the default limit of a response.
+const MAX_PAGE_BLOCK_BYTES: usize = 2 << 20;
+/// A page also ends once this many bytes were read for it, because reading a header means reading
+/// its whole block.
+const MAX_PAGE_READ_BYTES: usize = 16 << 20;
+/// Limit on the headers in a proof: a third of [`MAX_PROOF_BYTES`](super::MAX_PROOF_BYTES), and
+/// about a day of an idle chain.
 const MAX_HEADERS: u64 = 16_384;
 
 /// Selects a page of a proof.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProofQuery {
-    /// The block that the verifier will trust.
+    /// Height of the block that the verifier will trust.
     pub trusted_block: Option<Height>,
-    /// The caller has the first page, and the blocks up to this height.
+    /// Height up to which the caller already has the proof's blocks. `None` selects the first page.
     pub after: Option<Height>,
-    /// The caller has the headers down to this height.
+    /// Height down to which the caller already has the proof's headers.
     pub below: Option<Height>,
 }
 
@@ -48,7 +51,8 @@ pub enum Unprovable {
     Storage(#[from] StorageError),
 }
 
-/// Returns a page of the proof for the transaction at a place that [`ChainIndexes::transaction`](crate::ChainIndexes::transaction) returned.
+/// Returns a page of the proof for the transaction at `index` in the block at `height`.
+/// [`ChainIndexes::transaction`](crate::ChainIndexes::transaction) finds both by its hash.
 ///
 /// # Errors
 /// See [`Unprovable`].
@@ -57,7 +61,8 @@ pub fn prove(
     (height, index): (Height, usize),
     query: ProofQuery,
 ) -> Result<ReceiptProof, Unprovable> {
-    let (spec, origin, head) = (chain.spec(), chain.origin().height(), chain.head().height());
+    let origin = chain.origin().height();
+    let head = chain.head().height();
     let mut page = ReceiptProof {
         version: VERSION,
         genesis: None,
@@ -66,105 +71,142 @@ pub fn prove(
         headers: Vec::new(),
         next: None,
     };
-    if query.after.is_none() {
+
+    let is_first_page = query.after.is_none();
+    if is_first_page {
         let stored = chain
             .block(height)?
             .filter(|stored| index < stored.receipts.len())
             .ok_or(Unprovable::NotHeld(height))?;
-        page.inclusion = Some(inclusion(&stored, index));
-        let excerpt = spec
-            .excerpt
-            .clone()
-            .or_else(|| GenesisExcerpt::of(&spec.genesis, None));
-        page.genesis = Some(ClaimedGenesis {
-            document: excerpt.ok_or(Unprovable::NoGenesis)?,
-            state_root: spec.genesis_block.header.state_root,
-        });
+        page.inclusion = Some(prove_inclusion(&stored, index));
+        page.genesis = Some(genesis_of(chain)?);
     }
 
-    let epochs = chain.epochs().epoch_blocks_below(head.next())?;
-    let trusted = query.trusted_block.unwrap_or(origin);
-    if !(origin..=head).contains(&trusted) {
-        return Err(Unprovable::NotHeld(trusted));
+    let epoch_blocks = chain.epochs().epoch_blocks_below(head.next())?;
+    let trusted_height = query.trusted_block.unwrap_or(origin);
+    if !(origin..=head).contains(&trusted_height) {
+        return Err(Unprovable::NotHeld(trusted_height));
     }
-    // If the trusted block began the receipt's epoch, later epochs show whether a validator has left.
-    let began_epoch =
-        query.trusted_block == Some(*epochs.iter().rfind(|at| **at < height).unwrap_or(&origin));
-    let last = if began_epoch {
-        head
-    } else {
-        height.max(trusted)
-    };
-    let after = query.after.unwrap_or(origin).max(origin);
-    let blocks: BTreeSet<Height> = epochs
+
+    // If the trusted block began the receipt's epoch, include all later epochs too. They show the
+    // verifier whether any validator of the receipt's epoch has left since.
+    let receipt_epoch_start = epoch_blocks
         .iter()
         .copied()
-        .chain([height, trusted])
-        .filter(|at| after < *at && *at <= last)
-        .collect();
-    let lowest = lowest_linked(chain, &epochs, height, trusted)?;
-    let below = query
-        .below
-        .map_or(trusted.next(), |below| below.min(trusted.next()));
-    let headers = (lowest.next().0..below.0)
-        .rev()
-        .map(|at| Item::Header(Height(at)));
+        .rfind(|epoch_block| *epoch_block < height)
+        .unwrap_or(origin);
+    let highest_block = if query.trusted_block == Some(receipt_epoch_start) {
+        head
+    } else {
+        height.max(trusted_height)
+    };
 
-    let mut next = ProofQuery {
-        after: Some(after),
+    // Select the blocks that earlier pages did not have.
+    let blocks_after = query.after.unwrap_or(origin).max(origin);
+    let block_heights: BTreeSet<Height> = epoch_blocks
+        .iter()
+        .copied()
+        .chain([height, trusted_height])
+        .filter(|candidate| blocks_after < *candidate && *candidate <= highest_block)
+        .collect();
+
+    // Select the remaining headers. The lowest linked block needs none, because the header above it
+    // names its hash.
+    let lowest_linked = lowest_block_to_link(chain, &epoch_blocks, height, trusted_height)?;
+    let headers_below = match query.below {
+        Some(below) => below.min(trusted_height.next()),
+        None => trusted_height.next(),
+    };
+    let header_heights = (lowest_linked.next().0..headers_below.0).rev().map(Height);
+
+    let items = block_heights
+        .into_iter()
+        .map(ProofItem::Block)
+        .chain(header_heights.map(ProofItem::Header));
+    let next_query = ProofQuery {
+        after: Some(blocks_after),
         ..query
     };
-    let (mut sent, mut read) = (0, 0);
-    for (count, item) in blocks
-        .into_iter()
-        .map(Item::Block)
-        .chain(headers)
-        .enumerate()
-    {
-        if count == PAGE_ITEMS || sent >= PAGE_BYTES || read >= PAGE_READ_BYTES {
-            page.next = Some(next);
-            break;
-        }
-        let (Item::Block(at) | Item::Header(at)) = item;
-        let raw = held(chain, at)?;
-        read += raw.size();
-        match item {
-            Item::Block(_) => {
-                let block = LightBlock::encode(&raw)?;
-                sent += block.size();
-                page.blocks.push(block);
-                next.after = Some(at);
-            }
-            Item::Header(_) => {
-                page.headers
-                    .push(alloy_rlp::encode(peek_header(&raw.block)?).into());
-                next.below = Some(at);
-            }
-        }
-    }
+    fill_page(chain, &mut page, items, next_query)?;
     Ok(page)
 }
 
-/// An entry of a page.
-enum Item {
+/// A block or a header that a proof must include, by its height.
+enum ProofItem {
     Block(Height),
     Header(Height),
 }
 
-fn held(chain: &Chain, height: Height) -> Result<RawBlock, Unprovable> {
+/// Adds `items` to `page` until it is full. If items remain, the page gets `next_query`, advanced
+/// past the items that were added.
+fn fill_page(
+    chain: &Chain,
+    page: &mut ReceiptProof,
+    items: impl Iterator<Item = ProofItem>,
+    mut next_query: ProofQuery,
+) -> Result<(), Unprovable> {
+    let mut block_bytes = 0;
+    let mut read_bytes = 0;
+
+    for (item_count, item) in items.enumerate() {
+        let is_full = item_count == MAX_PAGE_ITEMS
+            || block_bytes >= MAX_PAGE_BLOCK_BYTES
+            || read_bytes >= MAX_PAGE_READ_BYTES;
+        if is_full {
+            page.next = Some(next_query);
+            break;
+        }
+
+        let (ProofItem::Block(height) | ProofItem::Header(height)) = item;
+        let raw = read_block(chain, height)?;
+        read_bytes += raw.size();
+
+        match item {
+            ProofItem::Block(_) => {
+                let block = LightBlock::encode(&raw)?;
+                block_bytes += block.size();
+                page.blocks.push(block);
+                next_query.after = Some(height);
+            }
+            ProofItem::Header(_) => {
+                let header = peek_header(&raw.block)?;
+                page.headers.push(alloy_rlp::encode(header).into());
+                next_query.below = Some(height);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn read_block(chain: &Chain, height: Height) -> Result<RawBlock, Unprovable> {
     chain
         .raw_blocks(height, 1, 1)?
         .pop()
         .ok_or(Unprovable::NotHeld(height))
 }
 
-fn inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
+/// Returns the chain's genesis without its accounts.
+fn genesis_of(chain: &Chain) -> Result<ClaimedGenesis, Unprovable> {
+    let spec = chain.spec();
+    let excerpt = spec
+        .excerpt
+        .clone()
+        .or_else(|| GenesisExcerpt::of(&spec.genesis, None));
+    Ok(ClaimedGenesis {
+        document: excerpt.ok_or(Unprovable::NoGenesis)?,
+        state_root: spec.genesis_block.header.state_root,
+    })
+}
+
+/// Returns the trie paths to the transaction at `index`, its receipt and the previous receipt.
+fn prove_inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
     let [transaction] = paths(&stored.block.transactions, |tx| tx.raw().clone(), [index]);
     let [previous, receipt] = paths(
         &stored.receipts,
         |receipt| receipt.envelope().encoded_2718(),
         [index.saturating_sub(1), index],
     );
+
     Inclusion {
         height: Height(stored.block.header.number),
         index: index as u32,
@@ -174,35 +216,51 @@ fn inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
     }
 }
 
-/// Returns the lowest block that headers are to link to the trusted one. Two are of use: the receipt's, and the nearest one
-/// that commits to the genesis.
-fn lowest_linked(
+/// Returns the lowest block that the proof's headers link to the trusted block. That is the trusted
+/// block itself if no useful ancestor is within reach.
+///
+/// Two ancestors are useful to a verifier: the receipt's block, and the *anchor*, which is the
+/// nearest block that commits to the genesis by carrying a record or being the genesis block.
+fn lowest_block_to_link(
     chain: &Chain,
-    epochs: &[Height],
-    receipt: Height,
-    trusted: Height,
+    epoch_blocks: &[Height],
+    receipt_height: Height,
+    trusted_height: Height,
 ) -> Result<Height, Unprovable> {
-    let mut earlier = epochs.iter().rev().copied().filter(|at| *at <= trusted);
-    let anchor = match earlier.next() {
-        // An adopted block need not carry a record. The one after it does, so one step back is enough.
-        Some(at) if !has_record(&peek_header(&held(chain, at)?.block)?) => earlier.next(),
-        nearest => nearest,
+    let mut candidates = epoch_blocks
+        .iter()
+        .rev()
+        .copied()
+        .filter(|height| *height <= trusted_height);
+    let mut block_with_record = candidates.next();
+
+    // An adopted block begins an epoch, but need not carry a record. Its child always does, so two
+    // such blocks never follow each other in the list, and one step back is enough.
+    if let Some(nearest) = block_with_record {
+        let header = peek_header(&read_block(chain, nearest)?.block)?;
+        if !has_record(&header) {
+            block_with_record = candidates.next();
+        }
+    }
+    let anchor = block_with_record.unwrap_or(chain.origin().height());
+
+    let can_link = |height: Height, max_headers: u64| {
+        height <= trusted_height
+            && trusted_height.0 - height.0 <= max_headers
+            && height.next() >= chain.oldest_block()
     };
-    let anchor = anchor.unwrap_or(chain.origin().height());
-    let is_within = |at: Height, most: u64| {
-        at <= trusted && trusted.0 - at.0 <= most && at.next() >= chain.oldest_block()
-    };
-    let (lowest, most) = match is_within(receipt, MAX_HEADERS) {
-        // The anchor then only adds the signers, which is worth one more page.
-        true => (
-            receipt,
-            MAX_HEADERS.min(trusted.0 - receipt.0 + PAGE_ITEMS as u64),
-        ),
-        false => (trusted, MAX_HEADERS),
-    };
-    Ok(if is_within(anchor, most) {
-        lowest.min(anchor)
-    } else {
-        lowest
-    })
+
+    let mut lowest = trusted_height;
+    let mut max_headers_to_anchor = MAX_HEADERS;
+    if can_link(receipt_height, MAX_HEADERS) {
+        lowest = receipt_height;
+        // The receipt is proven without the anchor, which then only reveals the block's signers.
+        // That justifies one more page of headers at most.
+        let headers_to_receipt = trusted_height.0 - receipt_height.0;
+        max_headers_to_anchor = MAX_HEADERS.min(headers_to_receipt + MAX_PAGE_ITEMS as u64);
+    }
+    if can_link(anchor, max_headers_to_anchor) {
+        lowest = lowest.min(anchor);
+    }
+    Ok(lowest)
 }

@@ -15,7 +15,7 @@ pub struct VerifiedReceipt {
     pub from: Address,
     /// The recipient; `None` for a deployment.
     pub to: Option<Address>,
-    /// The amount, wei. It was transferred only on success.
+    /// The amount in wei. It was transferred only on success.
     pub value: U256,
     /// Whether the transaction succeeded.
     pub success: bool,
@@ -31,11 +31,12 @@ pub struct VerifiedReceipt {
     pub block_hash: B256,
     /// Index of the transaction in the block.
     pub index: u32,
-    /// Time of the block, seconds since 1970.
+    /// Time of the block, in seconds since 1970.
     pub timestamp: u64,
-    /// Whether the block is the trusted one, or parent hashes link it up to that.
+    /// Whether the block is the trusted block, or is proven by parent hashes to be its ancestor.
     pub is_ancestor: bool,
-    /// `None` if the trusted block proves this block but not the genesis, and so not who the validators were.
+    /// What made the block final. `None` if the trusted block proves this block but not the
+    /// genesis, so that the validators are unknown.
     pub finality: Option<Finality>,
     /// What had to be trusted besides the genesis hash or the trusted block.
     pub assumptions: Vec<Assumption>,
@@ -52,31 +53,33 @@ pub struct Finality {
     pub epoch: Epoch,
     /// Number of validators in that epoch.
     pub validators: usize,
-    /// Those whose precommits were checked, or their acknowledgements of the adopting record.
+    /// The validators whose signatures were verified: precommits, or acknowledgements of the record
+    /// that adopted the block.
     pub signers: Vec<Member>,
     /// Whether a recovery adopted the block.
     pub adopted: bool,
-    /// The records from the genesis up to that epoch.
+    /// The changes of epoch from the genesis up to that epoch.
     pub changes: Vec<ProvenChange>,
 }
 
-/// The start of an epoch.
+/// A change of epoch that the proof shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ProvenChange {
-    /// The epoch.
+    /// The new epoch.
     pub epoch: Epoch,
-    /// The last block before it.
+    /// Height of the last block before the new epoch.
     pub height: Height,
-    /// The kind of its record.
+    /// The kind of the new epoch's record.
     pub kind: RecordKind,
     /// Validators that gained a seat.
     pub joined: Vec<NodeId>,
-    /// Validators that lost theirs.
+    /// Validators that lost their seat.
     pub left: Vec<NodeId>,
 }
 
 impl ProvenChange {
-    /// Returns what must be trusted if no quorum decided the change.
+    /// Returns what must be trusted to accept this change. Returns `None` for the genesis, and for
+    /// a change that a quorum of the previous validators decided.
     pub(super) fn assumption(&self) -> Option<Assumption> {
         let Self { epoch, height, .. } = *self;
         match self.kind {
@@ -97,31 +100,32 @@ impl ProvenChange {
 pub enum Assumption {
     /// The survivors of a quorum recovery were honest.
     Recovery {
-        /// The epoch that it began.
+        /// The epoch that the recovery began.
         epoch: Epoch,
         /// The last block before that epoch.
         height: Height,
     },
     /// A forced recovery, which may have dropped final blocks, was legitimate.
     AcceptedLoss {
-        /// The epoch that it began.
+        /// The epoch that the forced recovery began.
         epoch: Epoch,
         /// The last block before that epoch.
         height: Height,
     },
     /// A restore, which may have dropped final blocks, was legitimate.
     Restore {
-        /// The epoch that it began.
+        /// The epoch that the restore began.
         epoch: Epoch,
         /// The last block before that epoch.
         height: Height,
     },
-    /// Former validators' keys signed no other history, and this one was not abandoned.
+    /// The keys of former validators signed no other history, and this history was not abandoned.
     FormerKeys,
-    /// The trusted block proves the receipt, but not its [`Finality`]: former validators could sign the same block again.
+    /// The listed signers and epochs are genuine. The trusted block proves the receipt, but not its
+    /// [`Finality`]: former validators could sign the same block again.
     Signers,
-    /// The trusted block carries the record of the receipt's epoch, and the proof shows none of its validators leaving. It may
-    /// omit later epochs.
+    /// No validator of the receipt's epoch has left since. The trusted block carries that epoch's
+    /// record, and the proof shows no validator leaving, but a proof may omit later epochs.
     ValidatorsRemain {
         /// The receipt's epoch.
         epoch: Epoch,

@@ -1,7 +1,8 @@
-//! Checks a proof against what the caller trusts. The rules of epochs are those of [`Follower`].
+//! Verifies a proof against a genesis hash or a trusted block. [`Follower`] checks its epochs.
 //!
-//! An ordinary header does not commit to the genesis, so invented validators can sign a genuine trusted block. That block
-//! vouches only for its ancestors. One of them vouches for the genesis if it is the genesis block, or carries a record: each
+//! An ordinary header does not commit to the genesis, so the validators of an invented genesis can
+//! sign a genuine trusted block. A trusted block therefore vouches only for its ancestors. It also
+//! vouches for the genesis if one of those ancestors is the genesis block or carries a record: each
 //! record names its predecessor by a hash that covers the genesis hash.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -16,8 +17,8 @@ use axolotl_ledger::{
 };
 
 use super::{
-    Assumption, Finality, Inclusion, LightBlock, ProofError, ProvenChange, ReceiptProof,
-    VerifiedReceipt, paths::proven,
+    Assumption, ClaimedGenesis, Finality, Inclusion, LightBlock, ProofError, ProvenChange,
+    ReceiptProof, VerifiedReceipt, paths::proven,
 };
 use crate::{TrustedBlock, epochs::set_of, follow::Follower};
 
@@ -27,78 +28,83 @@ use crate::{TrustedBlock, epochs::set_of, follow::Follower};
 /// The first fault found.
 pub fn verify(
     proof: &ReceiptProof,
-    genesis: Option<Hash>,
-    trusted: Option<TrustedBlock>,
+    genesis_hash: Option<Hash>,
+    trusted_block: Option<TrustedBlock>,
 ) -> Result<VerifiedReceipt, ProofError> {
-    if genesis.is_none() && trusted.is_none() {
+    if genesis_hash.is_none() && trusted_block.is_none() {
         return Err(ProofError::NoTrust);
     }
-    let (Some(claimed), Some(inclusion), None) = (&proof.genesis, &proof.inclusion, proof.next)
+    let (Some(stated_genesis), Some(inclusion), None) =
+        (&proof.genesis, &proof.inclusion, proof.next)
     else {
         return Err(ProofError::malformed("a page is missing"));
     };
-    let document = claimed
-        .document
-        .document()
-        .ok_or_else(|| ProofError::malformed("invalid genesis"))?;
-    if genesis.is_some_and(|hash| hash != document.hash()) {
-        return Err(ProofError::OtherGenesis(document.hash()));
-    }
-    let spec =
-        ChainSpec::with_state_root(document, claimed.state_root).map_err(ProofError::malformed)?;
+    let spec = check_genesis(stated_genesis, genesis_hash)?;
+
+    // Follow the epochs from the stated genesis. The receipt's block must be among the blocks.
     let height = inclusion.height;
-    let mut walk = Walk::new(Arc::clone(&spec));
-    let mut found = None;
-    for block in &proof.blocks {
-        let (header, by) = walk.follow(block)?;
+    let mut walk = ProofWalk::new(Arc::clone(&spec));
+    let mut receipt_block = None;
+    for light_block in &proof.blocks {
+        let (header, block_proof) = walk.follow(light_block)?;
         if header.number == height.0 {
-            found = walk.finality(&by).map(|finality| (header, finality));
+            receipt_block = walk
+                .finality(&block_proof)
+                .map(|finality| (header, finality));
         }
     }
-    let (header, finality) = found.ok_or(ProofError::NotIncluded(height))?;
+    let (header, finality) = receipt_block.ok_or(ProofError::NotIncluded(height))?;
 
-    let (mut knows_genesis, mut is_ancestor, mut keys) =
-        (genesis.is_some(), false, Assumption::FormerKeys);
-    let mut knows_epochs = false;
-    if let Some(trusted) = trusted {
+    // Find out what the trusted block vouches for.
+    let mut is_genesis_authentic = genesis_hash.is_some();
+    let mut is_ancestor = false;
+    let mut has_ancestor_with_record = false;
+    let mut key_assumption = Assumption::FormerKeys;
+    if let Some(trusted) = trusted_block {
         let ancestors = walk.lowest_ancestor(trusted, &proof.headers)?..=trusted.height;
         is_ancestor = ancestors.contains(&height);
-        knows_epochs = walk
+        has_ancestor_with_record = walk
             .blocks
             .range(ancestors)
             .any(|(_, block)| block.carries.is_some());
-        knows_genesis |= knows_epochs;
+        is_genesis_authentic |= has_ancestor_with_record;
+
+        // Without a link by parent hashes, the receipt rests on signatures. Those count only if
+        // the proof's chain includes the trusted block, and starts at an authentic genesis.
         if !is_ancestor {
-            let block = walk
-                .blocks
-                .get(&trusted.height)
-                .ok_or(ProofError::TrustedBlockMissing(trusted.height))?;
-            if !knows_genesis {
+            let Some(followed_block) = walk.blocks.get(&trusted.height) else {
+                return Err(ProofError::TrustedBlockMissing(trusted.height));
+            };
+            if !is_genesis_authentic {
                 return Err(ProofError::Unanchored(trusted.height));
             }
+
+            // If the trusted block names the validators who certified the receipt, the keys of
+            // former validators matter only once one of these validators has left.
             let epoch = finality.epoch;
-            let has_left = walk
-                .changes
-                .iter()
-                .any(|change| change.epoch > epoch && !change.left.is_empty());
-            if block.carries == Some(epoch) && !finality.adopted && !has_left {
-                keys = Assumption::ValidatorsRemain { epoch };
+            let names_signers = followed_block.carries == Some(epoch) && !finality.adopted;
+            if names_signers && !walk.has_validator_left_after(epoch) {
+                key_assumption = Assumption::ValidatorsRemain { epoch };
             }
         }
     }
-    let assumptions = match is_ancestor {
-        true if knows_genesis && !knows_epochs => vec![Assumption::Signers],
-        true => Vec::new(),
-        false => finality
-            .changes
-            .iter()
-            .filter_map(ProvenChange::assumption)
-            .chain([keys])
-            .collect(),
-    };
 
-    let (tx, receipt, gas_used) =
-        included(&spec, &header, inclusion).ok_or(ProofError::NotIncluded(height))?;
+    let mut assumptions = Vec::new();
+    if !is_ancestor {
+        assumptions.extend(finality.changes.iter().filter_map(ProvenChange::assumption));
+        assumptions.push(key_assumption);
+    } else if is_genesis_authentic && !has_ancestor_with_record {
+        // Parent hashes prove the receipt, but only signatures prove the signers that are reported.
+        assumptions.push(Assumption::Signers);
+    }
+
+    let IncludedReceipt {
+        tx,
+        receipt,
+        gas_used,
+    } = verify_inclusion(&spec, &header, inclusion).ok_or(ProofError::NotIncluded(height))?;
+    let has_created_contract = tx.is_create() && receipt.status();
+
     Ok(VerifiedReceipt {
         transaction: tx.hash(),
         from: tx.sender(),
@@ -106,64 +112,97 @@ pub fn verify(
         value: tx.value(),
         success: receipt.status(),
         gas_used,
-        contract_address: (tx.is_create() && receipt.status())
-            .then(|| tx.sender().create(tx.nonce())),
+        contract_address: has_created_contract.then(|| tx.sender().create(tx.nonce())),
         logs: receipt.logs().to_vec(),
         height,
         block_hash: header.hash_slow(),
         index: inclusion.index,
         timestamp: header.timestamp,
         is_ancestor,
-        finality: knows_genesis.then_some(finality),
+        finality: is_genesis_authentic.then_some(finality),
         assumptions,
     })
 }
 
-/// Returns the transaction, the receipt and the gas used that the paths prove.
-fn included(
+/// Returns the specification of the chain whose genesis a proof states, after comparing that
+/// genesis with `trusted_hash` if there is one.
+fn check_genesis(
+    stated_genesis: &ClaimedGenesis,
+    trusted_hash: Option<Hash>,
+) -> Result<Arc<ChainSpec>, ProofError> {
+    let Some(document) = stated_genesis.document.document() else {
+        return Err(ProofError::malformed("invalid genesis"));
+    };
+    if trusted_hash.is_some_and(|hash| hash != document.hash()) {
+        return Err(ProofError::OtherGenesis(document.hash()));
+    }
+
+    ChainSpec::with_state_root(document, stated_genesis.state_root).map_err(ProofError::malformed)
+}
+
+/// A transaction and its receipt, which trie paths prove to be in a block.
+struct IncludedReceipt {
+    tx: Transaction,
+    receipt: ReceiptEnvelope,
+    /// Gas used by this transaction alone.
+    gas_used: u64,
+}
+
+/// Verifies the trie paths against the roots in `header`. Returns `None` if any path is invalid.
+fn verify_inclusion(
     spec: &ChainSpec,
     header: &Header,
     inclusion: &Inclusion,
-) -> Option<(Transaction, ReceiptEnvelope, u64)> {
+) -> Option<IncludedReceipt> {
     let index = inclusion.index as usize;
+    let encoded_tx = proven(header.transactions_root, index, &inclusion.transaction)?;
+    let tx = Transaction::decode(encoded_tx, spec.chain.id).ok()?;
+
     let receipt_at = |index: usize, path: &[Bytes]| {
-        ReceiptEnvelope::decode_2718_exact(proven(header.receipts_root, index, path)?).ok()
+        let encoded_receipt = proven(header.receipts_root, index, path)?;
+        ReceiptEnvelope::decode_2718_exact(encoded_receipt).ok()
     };
-    let tx = Transaction::decode(
-        proven(header.transactions_root, index, &inclusion.transaction)?,
-        spec.chain.id,
-    )
-    .ok()?;
     let receipt = receipt_at(index, &inclusion.receipt)?;
+
     let gas_before = match index.checked_sub(1) {
         Some(previous) => receipt_at(previous, &inclusion.previous_receipt)?.cumulative_gas_used(),
         None => 0,
     };
     let gas_used = receipt.cumulative_gas_used().checked_sub(gas_before)?;
-    Some((tx, receipt, gas_used))
+
+    Some(IncludedReceipt {
+        tx,
+        receipt,
+        gas_used,
+    })
 }
 
-/// A follower, with notes on what it has passed.
-struct Walk {
+/// Follows the blocks of a proof, and remembers them and the changes of epoch that they show.
+struct ProofWalk {
     follower: Follower,
-    blocks: BTreeMap<Height, Passed>,
+    /// The genesis block, and the blocks that were followed.
+    blocks: BTreeMap<Height, FollowedProofBlock>,
     changes: Vec<ProvenChange>,
 }
 
-struct Passed {
+/// What is needed of a followed block to compare it with the trusted block's ancestors.
+struct FollowedProofBlock {
     hash: B256,
-    /// The epoch whose record the header commits to.
+    /// The epoch whose record the block's header commits to.
     carries: Option<Epoch>,
 }
 
-impl Walk {
+impl ProofWalk {
     fn new(spec: Arc<ChainSpec>) -> Self {
-        // A builder chooses `extraData`, and could pass its block off as that of an invented genesis.
-        let carries = (!is_built(&spec.genesis_block.header)).then_some(Epoch(0));
-        let genesis = Passed {
+        // The genesis block vouches for epoch 0, unless its header looks like that of an ordinary
+        // block. A validator chooses the `extraData` of its block, and could otherwise pass that
+        // block off as the genesis block of an invented chain.
+        let looks_ordinary = is_built_by_validator(&spec.genesis_block.header);
+        let genesis = FollowedProofBlock {
             hash: spec.genesis_hash_block(),
-            carries,
+            carries: (!looks_ordinary).then_some(Epoch(0)),
         };
+
         Self {
             blocks: BTreeMap::from([(spec.origin().height(), genesis)]),
             follower: Follower::new(spec),
@@ -171,137 +210,160 @@ impl Walk {
         }
     }
 
-    /// Verifies the next block.
-    fn follow(&mut self, light: &LightBlock) -> Result<(Header, BlockProof), ProofError> {
-        let (raw, block) = light.decode()?;
-        let mut old = Arc::clone(&self.follower.tip().head.validators);
+    /// Verifies the next block of the proof. Returns its header and its proof of finality.
+    fn follow(&mut self, light_block: &LightBlock) -> Result<(Header, BlockProof), ProofError> {
+        let (raw, block) = light_block.decode()?;
+        let height = raw.proof.height();
+        let mut old_validators = Arc::clone(&self.follower.tip().head.validators);
         let block = self
             .follower
             .follow_header(&raw, block)
             .map_err(ProofError::NotFinal)?;
-        let (spec, height, carried) = (self.follower.spec(), raw.proof.height(), block.record());
-        let view = self.follower.tip().view(spec, &|_| None);
-        if has_record(&block.header)
-            && !carried
+
+        // A block vouches for the genesis by its record, so that record must have taken effect on
+        // the chain that starts at the stated genesis.
+        let spec = self.follower.spec();
+        let carried_record = block.record();
+        if has_record(&block.header) {
+            let view = self.follower.tip().view(spec, &|_| None);
+            let has_taken_effect = carried_record
                 .as_ref()
-                .is_some_and(|signed| view.has_applied(&signed.record))
-        {
-            return Err(ProofError::StrayRecord(height));
-        }
-        for signed in raw
-            .records
-            .iter()
-            .map(|signed| &**signed)
-            .chain(&carried)
-            .chain(raw.proof.record())
-        {
-            let record = &signed.record;
-            // The first block after a recovery repeats its record.
-            if record.number > old.epoch() {
-                let new = set_of(spec, record);
-                self.changes.push(ProvenChange {
-                    epoch: record.number,
-                    height: if record.kind.is_planned() {
-                        height
-                    } else {
-                        record.base_height
-                    },
-                    kind: record.kind.clone(),
-                    joined: only_in(&new, &old),
-                    left: only_in(&old, &new),
-                });
-                old = Arc::new(new);
+                .is_some_and(|signed| view.has_applied(&signed.record));
+            if !has_taken_effect {
+                return Err(ProofError::StrayRecord(height));
             }
         }
-        let carries = carried.map(|signed| signed.record.number);
-        self.blocks.insert(
-            height,
-            Passed {
-                hash: block.hash(),
-                carries,
-            },
-        );
+
+        // Records take effect in this order: below the block, in the block, and by adopting it.
+        let records_below = raw.records.iter().map(|signed| &**signed);
+        let all_records = records_below
+            .chain(&carried_record)
+            .chain(raw.proof.record());
+        for signed in all_records {
+            // Skip a record that is already in force: the first block after a recovery repeats the
+            // recovery's record.
+            let record = &signed.record;
+            if record.number <= old_validators.epoch() {
+                continue;
+            }
+
+            let new_validators = set_of(spec, record);
+            let last_height_before_epoch = if record.kind.is_planned() {
+                height
+            } else {
+                record.base_height
+            };
+            self.changes.push(ProvenChange {
+                epoch: record.number,
+                height: last_height_before_epoch,
+                kind: record.kind.clone(),
+                joined: members_only_in(&new_validators, &old_validators),
+                left: members_only_in(&old_validators, &new_validators),
+            });
+            old_validators = Arc::new(new_validators);
+        }
+
+        let followed_block = FollowedProofBlock {
+            hash: block.hash(),
+            carries: carried_record.map(|signed| signed.record.number),
+        };
+        self.blocks.insert(height, followed_block);
         Ok((block.header, raw.proof))
     }
 
-    /// Describes the proof of the last block. The follower refuses one with any invalid precommit or acknowledgement.
+    /// Describes the proof of the block that was followed last. Every signer in it is genuine,
+    /// because the follower refuses a proof with any invalid precommit or acknowledgement.
     fn finality(&self, proof: &BlockProof) -> Option<Finality> {
-        let (epoch, keys): (_, Vec<_>) = match proof {
-            BlockProof::Certificate(certificate) => (
-                certificate.epoch,
-                certificate.signatures.iter().map(|(key, _)| key).collect(),
-            ),
-            BlockProof::Record(signed) => (
-                signed.record.number,
-                signed
-                    .acknowledgements
-                    .iter()
-                    .map(|one| &one.member)
-                    .collect(),
-            ),
+        let (epoch, signer_keys): (_, Vec<_>) = match proof {
+            BlockProof::Certificate(certificate) => {
+                let keys = certificate.signatures.iter().map(|(key, _)| key);
+                (certificate.epoch, keys.collect())
+            }
+            BlockProof::Record(signed) => {
+                let keys = signed.acknowledgements.iter().map(|ack| &ack.member);
+                (signed.record.number, keys.collect())
+            }
         };
-        let (chain, set) = (
-            self.follower.spec().chain,
-            self.follower.tip().sets.get(&epoch)?,
-        );
-        let has_signed = |member: &&Member| keys.contains(&&member.public_key);
+
+        let validators = self.follower.tip().sets.get(&epoch)?;
+        let has_signed = |member: &&Member| signer_keys.contains(&&member.public_key);
+        let signers = validators.members().iter().filter(has_signed);
+        let changes = self.changes.iter().filter(|change| change.epoch <= epoch);
+
+        let chain = self.follower.spec().chain;
         Some(Finality {
             chain_id: chain.id.0,
             genesis_hash: chain.genesis,
             epoch,
-            validators: set.len(),
-            signers: set.members().iter().filter(has_signed).cloned().collect(),
+            validators: validators.len(),
+            signers: signers.cloned().collect(),
             adopted: proof.record().is_some(),
-            changes: self
-                .changes
-                .iter()
-                .filter(|change| change.epoch <= epoch)
-                .cloned()
-                .collect(),
+            changes: changes.cloned().collect(),
         })
     }
 
-    /// Follows parent hashes down from the trusted block, and returns the height that they reach. On the way, the blocks that were
-    /// passed must be these ancestors, and include each one with a record.
+    /// Returns whether the proof shows a validator losing its seat in an epoch after `epoch`.
+    fn has_validator_left_after(&self, epoch: Epoch) -> bool {
+        self.changes
+            .iter()
+            .any(|change| change.epoch > epoch && !change.left.is_empty())
+    }
+
+    /// Follows parent hashes down from the trusted block, and returns the height that they reach.
+    ///
+    /// In that range, every followed block must be the trusted block or its ancestor, and every
+    /// header with a record must belong to a followed block.
     fn lowest_ancestor(
         &self,
         trusted: TrustedBlock,
         headers: &[Bytes],
     ) -> Result<Height, ProofError> {
-        let TrustedBlock {
-            mut height,
-            mut hash,
-        } = trusted;
-        let is_passed = |height: Height, hash: B256| match self.blocks.get(&height) {
-            Some(block) if block.hash != hash => Err(ProofError::OtherBlock(height)),
-            block => Ok(block.is_some()),
-        };
-        for bytes in headers {
-            let header: Header = alloy_rlp::decode_exact(bytes).map_err(ProofError::malformed)?;
-            // The proof may have been made for another trusted block.
+        let mut height = trusted.height;
+        let mut hash = trusted.hash;
+
+        for encoded in headers {
+            let header: Header = alloy_rlp::decode_exact(encoded).map_err(ProofError::malformed)?;
+            // Skip headers at other heights: the proof may be made for another trusted block.
             if header.number != height.0 {
                 continue;
             }
-            let is_omitted = !is_passed(height, hash)? && has_record(&header);
-            // Below a genesis block lies another chain.
-            if header.hash_slow() != hash || is_omitted || !is_built(&header) {
+
+            self.check_no_conflict(height, hash)?;
+            let is_record_omitted = has_record(&header) && !self.blocks.contains_key(&height);
+            if header.hash_slow() != hash || is_record_omitted {
                 return Err(ProofError::OtherBlock(height));
             }
-            (height, hash) = (Height(height.0 - 1), header.parent_hash);
+            // Do not descend past a genesis block, because its parent belongs to another chain.
+            if !is_built_by_validator(&header) {
+                return Err(ProofError::OtherBlock(height));
+            }
+
+            height = Height(height.0 - 1);
+            hash = header.parent_hash;
         }
-        is_passed(height, hash)?;
+
+        self.check_no_conflict(height, hash)?;
         Ok(height)
+    }
+
+    /// Checks that the followed block at `height`, if there is one, has the hash `ancestor_hash`.
+    fn check_no_conflict(&self, height: Height, ancestor_hash: B256) -> Result<(), ProofError> {
+        match self.blocks.get(&height) {
+            Some(block) if block.hash != ancestor_hash => Err(ProofError::OtherBlock(height)),
+            _ => Ok(()),
+        }
     }
 }
 
-/// Returns whether a header is that of a validator's block, as opposed to a genesis block.
-fn is_built(header: &Header) -> bool {
+/// Returns whether a header has the form of a validator's block, as opposed to a genesis block.
+fn is_built_by_validator(header: &Header) -> bool {
     header.number > 0 && header.mix_hash == mix_hash(&header.parent_hash, header.number)
 }
 
-fn only_in(set: &ValidatorSet, other: &ValidatorSet) -> Vec<NodeId> {
-    let members = set
-        .occupants()
-        .filter(|member| !other.contains(&member.public_key));
-    members.map(|member| member.node_id.clone()).collect()
+/// Returns the validators that have a seat in `set` but not in `other`.
+fn members_only_in(set: &ValidatorSet, other: &ValidatorSet) -> Vec<NodeId> {
+    set.occupants()
+        .filter(|member| !other.contains(&member.public_key))
+        .map(|member| member.node_id.clone())
+        .collect()
 }

@@ -90,7 +90,7 @@ fn reopened(dir: &Path, chain: Chain) -> Chain {
 }
 
 #[test]
-fn a_record_without_an_adopted_block_takes_force_on_the_head() {
+fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
     let (dir, chain) = three_blocks();
     let mut heads = chain.subscribe();
     heads.mark_unchanged();
@@ -134,7 +134,7 @@ fn a_record_without_an_adopted_block_takes_force_on_the_head() {
 }
 
 #[test]
-fn a_block_executed_before_the_record_is_not_appended_after_it() {
+fn a_block_executed_before_a_recovery_cannot_be_appended_after_it() {
     let (_dir, chain) = three_blocks();
     let early = built(&chain, block_txs(4), Vec::new());
     let certificate = decided(&chain, &early, &[1, 2, 3]);
@@ -148,7 +148,7 @@ fn a_block_executed_before_the_record_is_not_appended_after_it() {
 }
 
 #[test]
-fn what_is_staged_is_durable_and_not_to_be_seen() {
+fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
     let (dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
@@ -189,7 +189,7 @@ fn what_is_staged_is_durable_and_not_to_be_seen() {
 }
 
 #[test]
-fn an_adopted_block_is_final_by_its_record() {
+fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
     for given in [false, true] {
         let (dir, chain) = three_blocks();
         let (block, lock) = locked(&chain, Vec::new(), None);
@@ -235,7 +235,7 @@ fn an_adopted_block_is_final_by_its_record() {
 }
 
 #[test]
-fn a_crash_after_any_durable_step_leaves_a_chain_that_goes_on() {
+fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
     let (dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
@@ -304,7 +304,7 @@ fn lock_records(chain: &Chain, record: &axolotl_common::SignedRecord) {
 }
 
 #[test]
-fn a_record_in_the_store_alone_takes_force_at_the_next_start() {
+fn a_record_that_was_stored_but_not_activated_takes_effect_at_the_next_start() {
     let (dir, chain) = three_blocks();
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     lock_records(&chain, &record);
@@ -316,7 +316,7 @@ fn a_record_in_the_store_alone_takes_force_at_the_next_start() {
 }
 
 #[test]
-fn lost_records_come_back_from_the_blocks() {
+fn a_lost_or_damaged_record_file_is_restored_from_the_block_log() {
     for adopts in [false, true] {
         let (dir, chain) = three_blocks();
         let (block, lock) = locked(&chain, Vec::new(), None);
@@ -347,7 +347,7 @@ fn lost_records_come_back_from_the_blocks() {
 }
 
 #[test]
-fn a_damaged_staging_record_ends_the_process() {
+fn a_damaged_staged_draft_is_a_fatal_error_at_startup() {
     let (dir, chain) = three_blocks();
     chain
         .recovery()
@@ -384,7 +384,7 @@ fn planned_request(chain: &Chain) -> (Hash, Bytes) {
 }
 
 #[test]
-fn the_planned_record_of_an_adopted_block_is_the_one_that_is_succeeded() {
+fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
     let (dir, chain) = three_blocks();
     let (planned, request) = planned_request(&chain);
     let (block, lock) = locked(&chain, vec![request], Some(Epoch(2)));
@@ -454,7 +454,7 @@ fn the_planned_record_of_an_adopted_block_is_the_one_that_is_succeeded() {
 }
 
 #[test]
-fn a_node_that_has_the_base_by_votes_takes_the_record_on_top() {
+fn a_node_that_already_committed_the_adopted_block_keeps_its_certificate() {
     // Block 4 carries a planned record or not; this node saw its certificate, the survivors their lock.
     for planned in [false, true] {
         let (dir, chain) = three_blocks();
@@ -479,7 +479,7 @@ fn a_node_that_has_the_base_by_votes_takes_the_record_on_top() {
 }
 
 #[test]
-fn two_recoveries_without_a_block_between_them() {
+fn after_two_recoveries_at_one_height_the_next_block_carries_the_second_record() {
     let (dir, chain) = three_blocks();
     let first = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     activated(chain.recovery().activate(&first, None));
@@ -510,7 +510,7 @@ fn two_recoveries_without_a_block_between_them() {
 }
 
 #[test]
-fn a_forced_record_rests_on_one_survivor() {
+fn a_forced_record_needs_one_survivor_and_enough_acknowledgements() {
     let (dir, chain) = three_blocks();
     let succeeds = chain.head().validators.record_hash();
     let forced = |survivors: &[u8], by: &[u8]| {
@@ -540,7 +540,7 @@ fn a_forced_record_rests_on_one_survivor() {
 }
 
 #[test]
-fn a_forced_record_needs_the_holders_of_the_offline_keys() {
+fn a_forced_record_needs_approvals_from_a_threshold_of_offline_keys() {
     let dir = tempfile::tempdir().unwrap();
     let (mut spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
     Arc::get_mut(&mut spec).unwrap().authorities.offline_keys = Some(OfflineKeys {

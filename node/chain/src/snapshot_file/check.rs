@@ -1,4 +1,5 @@
-//! Verifies a copied state, and older blocks, and keeps nothing of them.
+//! The sink that verifies the epochs, the state and the older blocks of a snapshot, and stores none
+//! of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,7 +7,7 @@ use std::{
 };
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{BlockProof, Hash, Height, SignedRecord};
+use axolotl_common::{Hash, Height, SignedRecord};
 use axolotl_ledger::{
     ChainSpec, read_planned,
     snapshot::{Download, Part, PartRequest, Progress},
@@ -15,16 +16,16 @@ use axolotl_ledger::{
 use super::{TakeOlder, TakeState, Walk};
 use crate::{
     CopyFault, RawBlock, Replacement, StorageError,
-    ancestry::{Ancestry, Certificates},
+    ancestry::{Ancestry, Certificates, LowestBlock},
     follow::Follower,
     inner::receipts_of,
 };
 
 /// What the blocks of a snapshot prove about its epochs.
 pub(super) struct Proven {
-    /// The records of all epochs after the genesis, in their order.
+    /// The records of all epochs after the genesis, in ascending order.
     pub(super) records: Vec<SignedRecord>,
-    /// Stands at the snapshot's block.
+    /// A follower whose tip is the snapshot's target block.
     pub(super) follower: Follower,
 }
 
@@ -41,23 +42,20 @@ impl Proven {
 pub(super) struct EpochCheck<'a> {
     spec: Arc<ChainSpec>,
     follower: Follower,
-    /// `None` where the older blocks are left to the reader of the file.
+    /// Verifies the older blocks. `None` if that is left to the receiver of the file.
     ancestry: Option<Ancestry>,
-    /// The records that came with the blocks, by their hashes.
+    /// The epoch records that came with the blocks, by hash. Some may not have taken effect.
     seen: BTreeMap<Hash, SignedRecord>,
     proven: &'a mut Proven,
 }
 
 impl<'a> EpochCheck<'a> {
-    /// Begins at the genesis. `proven` is filled once the blocks are verified.
+    /// Starts at the genesis. Fills `proven` once the target block is verified.
     pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut Proven) -> Self {
         let follower = Follower::new(spec.clone());
+        let ancestry = Ancestry::new(spec.clone(), &follower, Certificates::Verified);
         Self {
-            ancestry: Some(Ancestry::new(
-                spec.clone(),
-                &follower,
-                Certificates::Verified,
-            )),
+            ancestry: Some(ancestry),
             spec,
             follower,
             seen: BTreeMap::new(),
@@ -65,33 +63,39 @@ impl<'a> EpochCheck<'a> {
         }
     }
 
-    /// Accepts the older blocks unverified.
+    /// Makes the check accept the older blocks without verifying them.
     pub(super) fn skipping_older(self) -> Self {
-        let ancestry = None;
-        Self { ancestry, ..self }
+        Self {
+            ancestry: None,
+            ..self
+        }
     }
 
-    /// Notes the records of a verified block. The first one of a hash was verified with its signatures.
-    fn note(&mut self, block: &RawBlock) {
-        let adopting = match &block.proof {
-            BlockProof::Record(signed) => Some(SignedRecord::clone(signed)),
-            BlockProof::Certificate(_) => None,
-        };
-        let between = block
+    /// Collects the epoch records that came with a verified block.
+    fn collect_records(&mut self, block: &RawBlock) {
+        let records_between_blocks = block
             .records
             .iter()
             .map(|signed| SignedRecord::clone(signed));
-        for signed in between.chain(adopting).chain(read_planned(&block.block)) {
+        let adopting_record = block.proof.record().cloned();
+        let planned_record = read_planned(&block.block);
+
+        // If a record comes twice, keep the first version: only its signatures were verified.
+        for signed in records_between_blocks
+            .chain(adopting_record)
+            .chain(planned_record)
+        {
             let hash = signed.record.hash(&self.spec.chain);
             self.seen.entry(hash).or_insert(signed);
         }
     }
 
-    /// Follows the records down from the epoch in force.
+    /// Moves the records that took effect to `proven`, in ascending order. They are found by
+    /// following each record's predecessor, starting from the epoch in force.
     fn order_records(&mut self) {
-        let mut wanted = self.follower.tip().head.validators.record_hash();
-        while let Some(signed) = self.seen.remove(&wanted) {
-            wanted = signed.record.succeeds;
+        let mut record_hash = self.follower.tip().head.validators.record_hash();
+        while let Some(signed) = self.seen.remove(&record_hash) {
+            record_hash = signed.record.succeeds;
             self.proven.records.push(signed);
         }
         self.proven.records.reverse();
@@ -107,21 +111,31 @@ impl Walk for EpochCheck<'_> {
 
     fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault> {
         self.follower.follow(block)?;
-        self.note(block);
+        self.collect_records(block);
         if let Some(ancestry) = &mut self.ancestry {
             ancestry.note(&self.follower);
         }
         Ok(())
     }
 
-    fn copy(mut self, head: &RawBlock, receipts: Option<&Bytes>) -> Result<StateCheck, CopyFault> {
-        let (block, verified) = self.follower.end_at(head)?;
-        self.note(&verified);
+    fn copy(
+        mut self,
+        target: &RawBlock,
+        receipts: Option<&Bytes>,
+    ) -> Result<StateCheck, CopyFault> {
+        let (block, verified) = self.follower.end_at(target)?;
+        self.collect_records(&verified);
         self.order_records();
         self.proven.follower = self.follower;
+
+        // The receipts are only verified, not kept.
         receipts_of(&block, receipts)?;
+
         Ok(StateCheck {
-            oldest: (Height(block.header.number), block.header.parent_hash),
+            oldest: LowestBlock {
+                height: Height(block.header.number),
+                parent_hash: block.header.parent_hash,
+            },
             download: Download::new(block.header.state_root),
             ancestry: self.ancestry,
             codes: BTreeSet::new(),
@@ -132,11 +146,12 @@ impl Walk for EpochCheck<'_> {
 /// Verifies the parts of a state.
 pub(super) struct StateCheck {
     download: Download,
-    /// Hashes of the codes that were taken: a copying node asks for each once. As many as the state has, which the
-    /// validators vouch for.
+    /// Hashes of the contract code that was received. A joining node requests each code only once,
+    /// and this check must make the same requests. The verified state bounds the size of the set.
     codes: BTreeSet<B256>,
     ancestry: Option<Ancestry>,
-    oldest: (Height, B256),
+    /// The target block, below which the older blocks continue.
+    oldest: LowestBlock,
 }
 
 impl TakeState for StateCheck {
@@ -147,8 +162,7 @@ impl TakeState for StateCheck {
     }
 
     fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
-        let codes = &self.codes;
-        let has_code = |hash: &B256| codes.contains(hash);
+        let has_code = |hash: &B256| self.codes.contains(hash);
         let diff = self.download.take(request, part, &has_code)?;
         self.codes.extend(diff.code.into_keys());
         Ok(())
@@ -169,14 +183,15 @@ impl TakeState for StateCheck {
 /// Verifies older blocks.
 pub(super) struct OlderCheck {
     ancestry: Option<Ancestry>,
-    /// Lowest block that was verified, and the hash of the one below it.
-    oldest: (Height, B256),
+    /// The lowest block that is verified so far.
+    oldest: LowestBlock,
 }
 
 impl TakeOlder for OlderCheck {
     fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
         if let Some(ancestry) = &self.ancestry {
-            (_, self.oldest) = ancestry.verify(self.oldest, blocks, &|_| None)?;
+            let (_, lowest) = ancestry.verify(self.oldest, blocks, &|_| None)?;
+            self.oldest = lowest;
         }
         Ok(())
     }

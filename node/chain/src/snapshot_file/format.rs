@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file.
+//! The binary format of a snapshot file: a header, then records. Field sizes are in bytes.
 //!
 //! ```text
 //! magic 8 | version 4 | hash of block 0 32 | crc32c of the hash 4 | records
@@ -7,13 +7,14 @@
 //!
 //! | kind | content |
 //! |---|---|
-//! | 1 | a request of a copying node, and its answer |
-//! | 2 | receipts of the block whose state it is, if there are some |
-//! | 3 | older blocks in the order of their heights, which end right below those before |
+//! | 1 | a request of the state sync protocol, and its answer |
+//! | 2 | the receipts of the target block, if there are any |
+//! | 3 | a batch of older blocks, which ascend and end directly below the previous batch |
 //! | 4 | [`Counts`]; the file ends here |
 //! | 5 | [`Failures`], after each record of kind 2 or 3; not in version 1 |
 //!
-//! Numbers are little-endian. Nothing is compressed: keys are hashes.
+//! Numbers are little-endian. Nothing is compressed, because the state's keys are hashes, which do
+//! not compress.
 
 use std::{
     collections::BTreeMap,
@@ -29,13 +30,13 @@ use super::{SnapshotFileError, Source};
 use crate::{Replacement, SnapshotAnswer, SnapshotRequest};
 
 const MAGIC: &[u8; 8] = b"AXSNAP\r\n";
-/// Version of this format. Earlier ones are read, too.
+/// The version that is written. Earlier versions can still be read.
 pub(super) const VERSION: u32 = 2;
-/// Largest record, so that a damaged length does not take all memory: twice the largest block on disk, since the records of
-/// epochs come with it. Parts of the state and codes are far smaller.
+/// Limit on a record, so that a damaged length cannot exhaust memory. It is twice the largest block
+/// on disk, because epoch records come with a block. Parts of the state are far smaller.
 pub(super) const MAX_RECORD_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
 
-/// Kind of a record.
+/// The kind of a record, which is its first byte. The module's page describes each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -46,7 +47,7 @@ pub(super) enum Kind {
     Failures = 5,
 }
 
-/// What was copied.
+/// The totals of a snapshot, which its last record holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Counts {
     pub(super) accounts: u64,
@@ -55,7 +56,7 @@ pub(super) struct Counts {
     pub(super) older_blocks: u64,
 }
 
-/// A block below the one whose state it is.
+/// A block with its proof and encoded receipts, as a snapshot file stores it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct OldBlock {
     pub(super) block: Vec<u8>,
@@ -63,38 +64,41 @@ pub(super) struct OldBlock {
     pub(super) receipts: Option<Vec<u8>>,
 }
 
-/// Returns blocks with their failures, as backfill takes them.
+/// Joins each block with its failures, into the form that backfill takes.
 pub(super) fn with_failures(blocks: Vec<OldBlock>, mut failures: Failures) -> Vec<Replacement> {
-    let whole = |old: OldBlock| Replacement {
-        failures: failures.remove(&old.proof.height()),
-        block: old.block.into(),
-        proof: old.proof,
-        receipts: old.receipts.map(Into::into),
-    };
-    blocks.into_iter().map(whole).collect()
+    blocks
+        .into_iter()
+        .map(|old_block| Replacement {
+            failures: failures.remove(&old_block.proof.height()),
+            block: old_block.block.into(),
+            proof: old_block.proof,
+            receipts: old_block.receipts.map(Into::into),
+        })
+        .collect()
 }
 
 /// Encoded [failures](axolotl_ledger::failures), by the height of their block.
 pub(super) type Failures = BTreeMap<Height, Vec<u8>>;
 
-/// Writes a file.
+/// Writes the header and the records of a snapshot file.
 pub(super) struct RecordWriter<W: Write> {
     file: BufWriter<W>,
 }
 
 impl<W: Write> RecordWriter<W> {
-    /// Writes the head of the file.
-    pub(super) fn new(file: W, genesis: B256) -> Result<Self, SnapshotFileError> {
-        let mut head = MAGIC.to_vec();
-        head.extend_from_slice(&VERSION.to_le_bytes());
-        head.extend_from_slice(&genesis.0);
-        head.extend_from_slice(&crc32c(&genesis.0).to_le_bytes());
+    /// Starts a file by writing its header.
+    pub(super) fn new(file: W, genesis_block_hash: B256) -> Result<Self, SnapshotFileError> {
+        let mut header = MAGIC.to_vec();
+        header.extend_from_slice(&VERSION.to_le_bytes());
+        header.extend_from_slice(&genesis_block_hash.0);
+        header.extend_from_slice(&crc32c(&genesis_block_hash.0).to_le_bytes());
+
         let mut file = BufWriter::new(file);
-        file.write_all(&head).map_err(SnapshotFileError::Write)?;
+        file.write_all(&header).map_err(SnapshotFileError::Write)?;
         Ok(Self { file })
     }
 
-    /// Adds a record.
+    /// Appends a record.
     pub(super) fn write(
         &mut self,
         kind: Kind,
@@ -102,67 +106,76 @@ impl<W: Write> RecordWriter<W> {
     ) -> Result<(), SnapshotFileError> {
         let mut content = vec![kind as u8];
         borsh::to_writer(&mut content, value).expect("writing to a Vec does not fail");
-        let length = u32::try_from(content.len()).ok();
-        let length = length.filter(|length| *length as usize <= MAX_RECORD_BYTES);
-        let length = length.ok_or_else(|| {
-            let why = format!("a record of {} bytes is too large", content.len());
-            SnapshotFileError::Write(io::Error::other(why))
-        })?;
-        let length = length.to_le_bytes();
-        let checksum = crc32c_append(crc32c(&length), &content).to_le_bytes();
-        [&length[..], &checksum[..], &content[..]]
-            .into_iter()
-            .try_for_each(|bytes| self.file.write_all(bytes))
-            .map_err(SnapshotFileError::Write)
+
+        let length_bytes = match u32::try_from(content.len()) {
+            Ok(length) if length as usize <= MAX_RECORD_BYTES => length.to_le_bytes(),
+            _ => {
+                let why = format!("a record of {} bytes is too large", content.len());
+                return Err(SnapshotFileError::Write(io::Error::other(why)));
+            }
+        };
+        let checksum_bytes = crc32c_append(crc32c(&length_bytes), &content).to_le_bytes();
+
+        for field in [&length_bytes[..], &checksum_bytes[..], &content[..]] {
+            self.file
+                .write_all(field)
+                .map_err(SnapshotFileError::Write)?;
+        }
+        Ok(())
     }
 
-    /// Hands everything to the system.
+    /// Flushes the buffer. Does not sync the file to disk.
     pub(super) fn flush(&mut self) -> Result<(), SnapshotFileError> {
         self.file.flush().map_err(SnapshotFileError::Write)
     }
 }
 
-/// Reads a file.
+/// Reads the header and the records of a snapshot file, and verifies their checksums.
 pub(super) struct RecordReader<R: Read> {
     file: BufReader<R>,
     version: u32,
-    /// Bytes that were read.
+    /// Offset in the file of the next byte to read.
     position: u64,
-    /// The last record, once it was read.
+    /// The totals in the file's last record, once that was read.
     end: Option<Counts>,
 }
 
 impl<R: Read> RecordReader<R> {
-    /// Reads the head of a file of the chain with this block 0.
-    pub(super) fn new(file: R, genesis: B256) -> Result<Self, SnapshotFileError> {
+    /// Reads a file's header, and checks that the file is from the chain with this genesis block.
+    pub(super) fn new(file: R, genesis_block_hash: B256) -> Result<Self, SnapshotFileError> {
         let mut reader = Self {
             file: BufReader::new(file),
             version: VERSION,
             position: 0,
             end: None,
         };
-        let magic: [u8; 8] = reader.array()?;
+
+        let magic: [u8; 8] = reader.read_array()?;
         if magic != *MAGIC {
             return Err(SnapshotFileError::NoSnapshot);
         }
-        reader.version = u32::from_le_bytes(reader.array()?);
+
+        reader.version = u32::from_le_bytes(reader.read_array()?);
         if !(1..=VERSION).contains(&reader.version) {
             return Err(SnapshotFileError::Version(reader.version));
         }
-        let found: [u8; 32] = reader.array()?;
-        if crc32c(&found) != u32::from_le_bytes(reader.array()?) {
+
+        // Verify the checksum first, so that a damaged hash is not reported as another chain.
+        let hash_in_file: [u8; 32] = reader.read_array()?;
+        let checksum = u32::from_le_bytes(reader.read_array()?);
+        if crc32c(&hash_in_file) != checksum {
             return Err(SnapshotFileError::Damaged(0));
         }
-        if found != genesis.0 {
+        if hash_in_file != genesis_block_hash.0 {
             return Err(SnapshotFileError::OtherChain {
-                found: B256::from(found),
-                expected: genesis,
+                found: B256::from(hash_in_file),
+                expected: genesis_block_hash,
             });
         }
         Ok(reader)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotFileError> {
+    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotFileError> {
         let mut bytes = [0; N];
         self.file
             .read_exact(&mut bytes)
@@ -174,138 +187,159 @@ impl<R: Read> RecordReader<R> {
         Ok(bytes)
     }
 
-    /// Reads up to so many bytes; memory grows with what is there.
+    /// Reads `length` bytes, or fewer if the file ends first. Memory is allocated only for the
+    /// bytes that exist, since the length may be damaged.
     fn read_up_to(&mut self, length: u64) -> Result<Vec<u8>, SnapshotFileError> {
         let mut bytes = Vec::new();
-        let mut part = self.file.by_ref().take(length);
-        part.read_to_end(&mut bytes)
+        self.file
+            .by_ref()
+            .take(length)
+            .read_to_end(&mut bytes)
             .map_err(SnapshotFileError::Read)?;
         self.position += bytes.len() as u64;
         Ok(bytes)
     }
 
-    /// Reads the next record: where it begins, and its content.
-    fn record(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
-        let start = self.position;
-        let length: [u8; 4] = self.array()?;
-        let checksum = u32::from_le_bytes(self.array()?);
-        let bytes = u32::from_le_bytes(length);
-        if bytes as usize > MAX_RECORD_BYTES {
-            return Err(SnapshotFileError::Damaged(start));
+    /// Reads the next record. Returns its offset in the file, and its content.
+    fn read_record(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
+        let offset = self.position;
+        let length_bytes: [u8; 4] = self.read_array()?;
+        let checksum = u32::from_le_bytes(self.read_array()?);
+
+        let length = u32::from_le_bytes(length_bytes);
+        if length as usize > MAX_RECORD_BYTES {
+            return Err(SnapshotFileError::Damaged(offset));
         }
-        let content = self.read_up_to(bytes.into())?;
-        if content.len() < bytes as usize {
+
+        let content = self.read_up_to(length.into())?;
+        if content.len() < length as usize {
             return Err(SnapshotFileError::Truncated(self.position));
         }
-        if crc32c_append(crc32c(&length), &content) != checksum {
-            return Err(SnapshotFileError::Damaged(start));
+        if crc32c_append(crc32c(&length_bytes), &content) != checksum {
+            return Err(SnapshotFileError::Damaged(offset));
         }
-        Ok((start, content))
+        Ok((offset, content))
     }
 
-    /// Reads the next record, which must be of this kind.
-    fn expect<T: BorshDeserialize>(&mut self, kind: Kind) -> Result<T, SnapshotFileError> {
-        let (start, content) = self.record()?;
-        decode(&content, kind).ok_or(SnapshotFileError::Damaged(start))
+    /// Reads and decodes the next record, which must be of this kind.
+    fn read_value<T: BorshDeserialize>(&mut self, kind: Kind) -> Result<T, SnapshotFileError> {
+        let (offset, content) = self.read_record()?;
+        decode(&content, kind).ok_or(SnapshotFileError::Damaged(offset))
     }
-}
 
-impl<R: Read> RecordReader<R> {
-    /// Passes over the state, without verifying it. Returns the block whose state it is, its failures, and the first older blocks.
-    pub(super) fn skip_state(
-        &mut self,
-    ) -> Result<(OldBlock, Failures, Vec<OldBlock>), SnapshotFileError> {
-        let start = self.position;
-        let SnapshotAnswer::Head(head) = self.ask(SnapshotRequest::Head(None))? else {
-            return Err(SnapshotFileError::Damaged(start));
+    /// Reads the target block and its failures from the start of the file, without verifying them.
+    pub(super) fn read_target_block(&mut self) -> Result<(OldBlock, Failures), SnapshotFileError> {
+        let first_offset = self.position;
+        let SnapshotAnswer::Head(target) = self.ask(SnapshotRequest::Head(None))? else {
+            return Err(SnapshotFileError::Damaged(first_offset));
         };
-        let (start, content) = self.past_answers()?;
-        let head = OldBlock {
-            block: head.block,
-            proof: head.proof,
-            receipts: decode(&content, Kind::Receipts).ok_or(SnapshotFileError::Damaged(start))?,
+
+        // The receipts come after the answers with the blocks that begin epochs.
+        let (offset, content) = self.read_record_after_answers()?;
+        let block = OldBlock {
+            block: target.block,
+            proof: target.proof,
+            receipts: decode(&content, Kind::Receipts).ok_or(SnapshotFileError::Damaged(offset))?,
         };
-        let failures = self.failures()?;
-        let (start, content) = self.past_answers()?;
-        Ok((head, failures, self.blocks_in(start, &content)?))
+        Ok((block, self.failures()?))
     }
 
-    /// Reads the next record that is not an answer.
-    fn past_answers(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
+    /// Skips the state, which comes after what [`Self::read_target_block`] reads. Returns the first
+    /// batch of older blocks.
+    pub(super) fn skip_state(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+        let (offset, content) = self.read_record_after_answers()?;
+        self.decode_blocks_or_end(offset, &content)
+    }
+
+    /// Skips all records that are answers, and reads the next record of another kind.
+    fn read_record_after_answers(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
         loop {
-            let (start, content) = self.record()?;
+            let (offset, content) = self.read_record()?;
             if content.first() != Some(&(Kind::Answer as u8)) {
-                return Ok((start, content));
+                return Ok((offset, content));
             }
         }
     }
 
-    /// Returns the older blocks in a record; none if it is the last.
-    fn blocks_in(
+    /// Returns the older blocks in a record. For the file's last record, saves the totals and
+    /// returns no blocks.
+    fn decode_blocks_or_end(
         &mut self,
-        start: u64,
+        offset: u64,
         content: &[u8],
     ) -> Result<Vec<OldBlock>, SnapshotFileError> {
         if let Some(counts) = decode(content, Kind::End) {
             self.end = Some(counts);
             return Ok(Vec::new());
         }
-        let blocks: Option<Vec<OldBlock>> = decode(content, Kind::Blocks);
-        let blocks = blocks.filter(|blocks| !blocks.is_empty());
-        blocks.ok_or(SnapshotFileError::Damaged(start))
+
+        // An empty batch is never written, and the caller would take it for the end of the file.
+        match decode::<Vec<OldBlock>>(content, Kind::Blocks) {
+            Some(blocks) if !blocks.is_empty() => Ok(blocks),
+            _ => Err(SnapshotFileError::Damaged(offset)),
+        }
     }
 }
 
-/// Reads the last record, which has a fixed size.
+/// Reads the totals in a file's last record, which has a fixed size.
 pub(super) fn read_end(mut file: impl Read + Seek) -> Option<Counts> {
-    const BYTES: i64 = 4 + 4 + 1 + 4 * 8;
-    let position = file.seek(SeekFrom::End(-BYTES)).ok()?;
+    // The record consists of length, checksum, kind and four counts.
+    const END_RECORD_BYTES: i64 = 4 + 4 + 1 + 4 * 8;
+
+    let offset = file.seek(SeekFrom::End(-END_RECORD_BYTES)).ok()?;
     let mut reader = RecordReader {
         file: BufReader::new(file),
         version: VERSION,
-        position,
+        position: offset,
         end: None,
     };
-    reader.expect(Kind::End).ok()
+    reader.read_value(Kind::End).ok()
 }
 
-/// Decodes a record, if it is of this kind.
+/// Decodes the content of a record. Returns `None` if it is of another kind, or malformed.
 fn decode<T: BorshDeserialize>(content: &[u8], kind: Kind) -> Option<T> {
-    let (found, value) = content.split_first()?;
-    (*found == kind as u8).then(|| T::try_from_slice(value).ok())?
+    let (kind_byte, encoded) = content.split_first()?;
+    if *kind_byte != kind as u8 {
+        return None;
+    }
+    T::try_from_slice(encoded).ok()
 }
 
 impl<R: Read> Source for RecordReader<R> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
-        let start = self.position;
-        let (asked, answer): (SnapshotRequest, SnapshotAnswer) = self.expect(Kind::Answer)?;
-        match asked == request {
-            true => Ok(answer),
-            false => Err(SnapshotFileError::Damaged(start)),
+        let offset = self.position;
+        let (recorded_request, answer): (SnapshotRequest, SnapshotAnswer) =
+            self.read_value(Kind::Answer)?;
+        if recorded_request != request {
+            return Err(SnapshotFileError::Damaged(offset));
         }
+        Ok(answer)
     }
 
     fn receipts(&mut self, _: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
-        self.expect(Kind::Receipts)
+        self.read_value(Kind::Receipts)
     }
 
     fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
-        match self.version {
-            1 => Ok(Failures::new()),
-            _ => self.expect(Kind::Failures),
+        // Files of version 1 have no records of failures.
+        if self.version == 1 {
+            return Ok(Failures::new());
         }
+        self.read_value(Kind::Failures)
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
-        let (start, content) = self.record()?;
-        self.blocks_in(start, &content)
+        let (offset, content) = self.read_record()?;
+        self.decode_blocks_or_end(offset, &content)
     }
 
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {
-        let end = self.position;
-        let is_whole = self.end == Some(counts) && self.read_up_to(1)?.is_empty();
-        is_whole
-            .then_some(())
-            .ok_or(SnapshotFileError::Damaged(end))
+        // The recorded totals must match what was read, and no byte may follow them.
+        let offset = self.position;
+        let is_intact = self.end == Some(counts) && self.read_up_to(1)?.is_empty();
+        if !is_intact {
+            return Err(SnapshotFileError::Damaged(offset));
+        }
+        Ok(())
     }
 }

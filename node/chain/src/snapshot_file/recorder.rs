@@ -1,4 +1,4 @@
-//! Answers a copying node from a chain, and records the answers in a file.
+//! The source of an export: answers state sync requests from a chain, and records them in a file.
 
 use std::{io::Write, sync::Arc};
 
@@ -14,37 +14,40 @@ use crate::{
     serve::serve_from,
 };
 
-/// Older blocks are recorded together until they have so many bytes, and one at least: a sync to disk for each record
-/// costs an import little then, and a throttled reader works in short bursts.
-const BLOCKS_BYTES: usize = 512 << 10;
-const _: () = assert!(BLOCKS_BYTES + MAX_BLOCK_RECORD_BYTES <= MAX_RECORD_BYTES);
+/// Limit on a batch of older blocks; only a single block may exceed it. At this size an import's
+/// sync to disk after each batch costs little, and a throttled reader still works in short bursts.
+const MAX_BATCH_BYTES: usize = 512 << 10;
+const _: () = assert!(MAX_BATCH_BYTES + MAX_BLOCK_RECORD_BYTES <= MAX_RECORD_BYTES);
 
-/// Says what a damaged block means for an export.
-fn of_node(error: StorageError) -> SnapshotFileError {
+/// Converts an error from reading the chain. A damaged block counts as missing, for which the
+/// export's error names a remedy.
+fn export_error(error: StorageError) -> SnapshotFileError {
     match error {
         StorageError::Damaged { height, .. } => SnapshotFileError::MissingBlock(height),
         error => error.into(),
     }
 }
 
-/// Answers from a chain, and records the answers.
+/// Answers requests from a chain, and writes each answer to a snapshot file.
 pub(super) struct Recorder<'a, W: Write> {
     chain: &'a Chain,
-    /// The checkpoint that is recorded. It is released before the older blocks, because the store grows while it is held.
+    /// The view of the checkpoint that is recorded. It is released before the older blocks are
+    /// read, because the store's file grows while a view is held.
     base: Option<Arc<Base>>,
     file: RecordWriter<W>,
+    /// Whether the older blocks are recorded too.
     with_blocks: bool,
-    /// The lowest block that was recorded.
+    /// Height of the lowest block that is recorded so far.
     lowest: Height,
-    /// Failures of the blocks that were recorded last.
+    /// Failures of the blocks that were recorded last, until they are written too.
     failures: Failures,
     proofs: ProofCheck<'a>,
-    /// The block whose state is recorded.
+    /// Height of the target block.
     head: Height,
 }
 
 impl<'a, W: Write> Recorder<'a, W> {
-    /// Begins a file.
+    /// Starts a file with the state of the chain's last checkpoint.
     pub(super) fn new(
         chain: &'a Chain,
         file: W,
@@ -54,6 +57,7 @@ impl<'a, W: Write> Recorder<'a, W> {
         if base.height() == chain.origin().height().0 {
             return Err(SnapshotFileError::NoBlocks);
         }
+
         Ok(Self {
             chain,
             proofs: ProofCheck::new(chain),
@@ -66,12 +70,14 @@ impl<'a, W: Write> Recorder<'a, W> {
         })
     }
 
-    fn note_failures(
+    /// Adds a block's failures to the next record of failures, if any of its transactions failed.
+    fn collect_failures(
         &mut self,
         height: Height,
         receipts: Option<&[u8]>,
     ) -> Result<(), StorageError> {
-        if receipts.map_or(0, failed_count) > 0
+        let has_failed_transactions = receipts.map_or(0, failed_count) > 0;
+        if has_failed_transactions
             && let Some(encoded) = self.chain.inner.blocks.failures(height)?
         {
             self.failures.insert(height, encoded);
@@ -82,23 +88,31 @@ impl<'a, W: Write> Recorder<'a, W> {
 
 impl<W: Write> Source for Recorder<'_, W> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
-        let base = self.base.as_ref();
-        let base = base.expect("the state is asked for before the older blocks");
-        let answer = serve_from(self.chain, base, &request).map_err(of_node)?;
-        let answer = answer.ok_or_else(|| match request {
-            SnapshotRequest::Head(_) => SnapshotFileError::MissingBlock(Height(base.height())),
-            _ => SnapshotFileError::MissingEpochs,
-        })?;
+        let base = self
+            .base
+            .as_ref()
+            .expect("the state is asked for before the older blocks");
+        let Some(answer) = serve_from(self.chain, base, &request).map_err(export_error)? else {
+            return Err(match request {
+                SnapshotRequest::Head(_) => SnapshotFileError::MissingBlock(Height(base.height())),
+                _ => SnapshotFileError::MissingEpochs,
+            });
+        };
+
         self.file.write(Kind::Answer, &(&request, &answer))?;
         Ok(answer)
     }
 
-    fn receipts(&mut self, head: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
-        let receipts = self.chain.raw_receipts(head).map_err(of_node)?;
-        let receipts = receipts.map(|bytes| bytes.to_vec());
+    fn receipts(&mut self, target_height: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
+        let receipts = self
+            .chain
+            .raw_receipts(target_height)
+            .map_err(export_error)?
+            .map(|bytes| bytes.to_vec());
         self.file.write(Kind::Receipts, &receipts)?;
-        self.note_failures(head, receipts.as_deref())?;
-        self.lowest = head;
+
+        self.collect_failures(target_height, receipts.as_deref())?;
+        self.lowest = target_height;
         Ok(receipts)
     }
 
@@ -108,45 +122,62 @@ impl<W: Write> Source for Recorder<'_, W> {
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+        // The state is recorded, so release its view and let the store reuse those pages.
         self.base = None;
-        let (mut blocks, mut bytes) = (Vec::new(), 0);
+
         let oldest = self.chain.oldest_block();
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
         while self.with_blocks && self.lowest > oldest {
+            // A running node may prune the block before or during the read. The snapshot then ends
+            // above that block, whatever the result of the read.
             let height = Height(self.lowest.0 - 1);
-            let record = self.chain.inner.blocks.read(height);
-            // A running node may have pruned it meanwhile.
+            let read = self.chain.inner.blocks.read(height);
             if height < self.chain.oldest_block() {
                 break;
             }
-            let record = record.map_err(|error| of_node(error.into()))?;
-            let record = record.ok_or(SnapshotFileError::MissingBlock(height))?;
-            bytes += record.size();
-            if bytes > BLOCKS_BYTES && !blocks.is_empty() {
+            let Some(record) = read.map_err(|error| export_error(error.into()))? else {
+                return Err(SnapshotFileError::MissingBlock(height));
+            };
+
+            batch_bytes += record.size();
+            if batch_bytes > MAX_BATCH_BYTES && !batch.is_empty() {
                 break;
             }
-            let proof = record.proof();
-            let proof = proof.map_err(|_| SnapshotFileError::MissingBlock(height))?;
-            self.proofs.check(record.block(), &proof).map_err(of_node)?;
-            blocks.push(OldBlock {
+
+            // Backfill stores most certificates unverified. An invalid one would make the whole
+            // file fail its import.
+            let Ok(proof) = record.proof() else {
+                return Err(SnapshotFileError::MissingBlock(height));
+            };
+            self.proofs
+                .check(record.block(), &proof)
+                .map_err(export_error)?;
+
+            batch.push(OldBlock {
                 block: record.block().to_vec(),
                 proof,
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
-            self.note_failures(height, record.encoded_receipts())?;
+            self.collect_failures(height, record.encoded_receipts())?;
             self.lowest = height;
         }
-        blocks.reverse();
-        if !blocks.is_empty() {
-            self.file.write(Kind::Blocks, &blocks)?;
+
+        // The blocks were read downwards, but a batch is stored in ascending order.
+        batch.reverse();
+        if !batch.is_empty() {
+            self.file.write(Kind::Blocks, &batch)?;
         }
-        Ok(blocks)
+        Ok(batch)
     }
 
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {
-        // The next backup need not verify these certificates again.
+        // Mark the recorded certificates as verified, so that the next backup can skip them.
         let marks = self.chain.inner.blocks.marks();
-        let noted = marks.note_verified(self.lowest, self.head);
-        noted.map_err(StorageError::from)?;
+        marks
+            .note_verified(self.lowest, self.head)
+            .map_err(StorageError::from)?;
+
         self.file.write(Kind::End, &counts)?;
         self.file.flush()
     }

@@ -74,7 +74,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
 }
 
 #[test]
-fn an_imported_chain_is_the_exported_one() {
+fn an_imported_snapshot_reproduces_the_exported_chain_with_or_without_blocks() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let chain = with_epochs(dirs[0].path(), 20);
     let (file, contents) = exported(&chain, true);
@@ -120,7 +120,7 @@ fn an_imported_chain_is_the_exported_one() {
 }
 
 #[test]
-fn a_state_that_ends_with_an_epoch_can_be_copied() {
+fn a_snapshot_at_a_block_that_begins_an_epoch_is_imported_with_the_verified_proof() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let chain = with_epochs(dirs[0].path(), 8);
     let (mut file, contents) = exported(&chain, true);
@@ -154,7 +154,7 @@ impl std::io::Write for Overtaken<'_> {
 }
 
 #[test]
-fn a_stream_keeps_its_checkpoint_while_the_chain_grows() {
+fn a_streamed_snapshot_stays_at_its_checkpoint_while_the_chain_grows() {
     let dir = tempfile::tempdir().unwrap();
     let chain = with_epochs(dir.path(), 20);
     let (file, contents) = exported(&chain, true);
@@ -178,7 +178,7 @@ fn refused(outcome: Result<Activated, RecordError>) -> RestartFault {
 }
 
 #[test]
-fn new_validators_continue_a_lost_chain_from_its_file() {
+fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let old = with_epochs(dirs[0].path(), 12);
     let (file, _) = exported(&old, true);
@@ -236,7 +236,7 @@ fn a_chain_without_blocks_is_not_exported() {
 }
 
 #[test]
-fn another_chain_and_another_version_are_refused() {
+fn a_snapshot_of_another_chain_or_a_newer_format_version_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options());
     grow_by(&chain, 1, &[1, 2, 3]);
@@ -284,7 +284,7 @@ fn assert_refused(chain: &Chain, file: &[u8], how: &str) {
 }
 
 #[test]
-fn no_byte_of_a_small_file_can_be_changed_or_cut() {
+fn a_small_snapshot_is_refused_if_any_byte_is_changed_or_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options());
     grow_by(&chain, 2, &[1, 2, 3]);
@@ -311,7 +311,7 @@ fn no_byte_of_a_small_file_can_be_changed_or_cut() {
 }
 
 #[test]
-fn records_cannot_be_left_out_repeated_or_exchanged() {
+fn a_snapshot_with_a_missing_repeated_or_reordered_record_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let chain = with_epochs(dir.path(), 12);
     let (file, _) = exported(&chain, true);
@@ -342,7 +342,7 @@ fn records_cannot_be_left_out_repeated_or_exchanged() {
 }
 
 #[test]
-fn changes_of_a_larger_file_are_found_and_not_imported() {
+fn random_corruption_of_a_larger_snapshot_fails_verification_and_import() {
     let is_long = std::env::var("AXOLOTL_SOAK").is_ok_and(|value| value == "1");
     let places = if is_long { 2_000 } else { 200 };
     let dir = tempfile::tempdir().unwrap();
@@ -406,7 +406,7 @@ fn has_both_failures(chain: &Chain) {
 }
 
 #[test]
-fn failures_outlast_a_torn_log_and_a_snapshot() {
+fn revert_reasons_survive_a_torn_block_log_and_a_snapshot_round_trip() {
     let [source, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     fail_twice(&open_four(source.path(), options()));
     let segment = source.path().join("blocks/00000000000000000000.log");

@@ -78,7 +78,7 @@ fn twin(mut hash: B256) -> B256 {
 }
 
 #[test]
-fn a_chain_stays_readable_for_the_last_release_until_a_record_ends_that() {
+fn compact_formats_are_written_only_after_a_record_enables_short_signatures() {
     let dir = tempfile::tempdir().unwrap();
     let version = dir.path().join("version");
     fs::write(&version, "1\n").unwrap();
@@ -119,7 +119,7 @@ fn a_chain_stays_readable_for_the_last_release_until_a_record_ends_that() {
 }
 
 #[test]
-fn a_colliding_prefix_gives_no_wrong_answer() {
+fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
     let dir = tempfile::tempdir().unwrap();
     let chain = switched(dir.path(), uncached());
     let hash = block_txs(9)[1].hash();
@@ -156,7 +156,7 @@ fn a_colliding_prefix_gives_no_wrong_answer() {
 }
 
 #[test]
-fn a_transaction_in_a_pruned_block_is_neither_found_nor_unknown() {
+fn a_transaction_in_a_pruned_block_is_reported_as_not_held() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
         segment_bytes: 1 << 10,
@@ -181,7 +181,7 @@ fn a_transaction_in_a_pruned_block_is_neither_found_nor_unknown() {
 }
 
 #[test]
-fn damage_costs_one_block_and_a_peer_repairs_it() {
+fn a_flipped_bit_in_a_compressed_log_damages_only_one_block_which_a_peer_repairs() {
     let peer_dir = tempfile::tempdir().unwrap();
     let peer = switched(peer_dir.path(), uncached());
     for seed in 0..24_u8 {

@@ -19,7 +19,7 @@ fn keeping(state_history: StateHistory, checkpoint_blocks: u64) -> StorageOption
 }
 
 #[test]
-fn the_state_of_earlier_blocks_outlives_restarts() {
+fn the_state_history_survives_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let options = keeping(StateHistory::Blocks(20), 5);
     let mut states = BTreeMap::new();
@@ -52,7 +52,7 @@ fn the_state_of_earlier_blocks_outlives_restarts() {
 }
 
 #[test]
-fn an_archive_keeps_everything() {
+fn an_archive_node_keeps_the_state_of_every_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), keeping(StateHistory::All, 7));
     grow(&chain, 60);
@@ -93,7 +93,7 @@ fn append_any(chain: &Chain, height: u64, nonces: &mut [u64; 16]) {
 }
 
 #[test]
-fn an_archive_answers_as_a_replay_does() {
+fn the_historical_state_of_an_archive_node_matches_a_replay() {
     let is_long = std::env::var("AXOLOTL_SOAK").is_ok_and(|value| value == "1");
     let (blocks, compared) = if is_long {
         (10_000, 1_000)
@@ -226,7 +226,7 @@ fn read(chain: &Chain) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn a_damaged_state_store_is_built_again_and_never_serves_a_wrong_value() {
+fn a_damaged_state_store_is_rebuilt_and_never_serves_a_wrong_value() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(5));
     grow(&chain, 12);
@@ -263,7 +263,7 @@ fn a_damaged_state_store_is_built_again_and_never_serves_a_wrong_value() {
 }
 
 #[test]
-fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
+fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
         segment_bytes: 64 << 10,
@@ -319,7 +319,7 @@ fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
 }
 
 #[test]
-fn pruning_by_size_frees_what_is_asked_and_no_segment_more() {
+fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
     const SEGMENT: u64 = 32 << 10;
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {

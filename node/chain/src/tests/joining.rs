@@ -225,7 +225,7 @@ fn check_all(chain: &Chain, peer: &Chain) {
 }
 
 #[test]
-fn the_state_of_a_peer_is_copied_and_the_older_blocks_follow() {
+fn state_sync_and_backfill_reproduce_a_peers_chain_across_restarts() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -276,7 +276,7 @@ fn the_state_of_a_peer_is_copied_and_the_older_blocks_follow() {
 }
 
 #[test]
-fn a_young_chain_writes_its_first_checkpoint_when_a_node_asks() {
+fn a_state_sync_request_makes_a_new_chain_write_its_first_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let peer = open_four(dir.path(), options(NEVER));
     grow_by(&peer, 2, &[1, 2, 3]);
@@ -286,7 +286,7 @@ fn a_young_chain_writes_its_first_checkpoint_when_a_node_asks() {
 }
 
 #[test]
-fn an_interrupted_copy_goes_on_while_its_state_is_served() {
+fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -330,7 +330,7 @@ fn an_interrupted_copy_goes_on_while_its_state_is_served() {
 }
 
 #[test]
-fn a_crash_at_any_step_of_the_adoption_leaves_a_chain_that_goes_on() {
+fn state_sync_completes_after_a_crash_at_any_step_of_adopting_the_state() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -380,7 +380,7 @@ fn a_crash_at_any_step_of_the_adoption_leaves_a_chain_that_goes_on() {
 }
 
 #[test]
-fn a_backfill_ends_when_another_state_is_adopted() {
+fn a_backfill_ends_when_another_state_sync_moves_the_oldest_block() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -435,7 +435,7 @@ fn check_index(chain: &Chain) -> u64 {
 }
 
 #[test]
-fn the_index_by_address_grows_with_the_older_blocks() {
+fn backfill_extends_the_address_index_to_the_older_blocks() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let with = |address_index| StorageOptions {

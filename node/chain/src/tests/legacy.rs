@@ -68,7 +68,7 @@ fn a_migration_resumes_after_a_crash_at_each_step() {
 }
 
 #[test]
-fn the_old_state_is_kept_while_a_block_is_damaged() {
+fn the_legacy_store_is_kept_while_a_damaged_block_prevents_the_migration() {
     let dir = released();
     let file = |name| dir.path().join(name);
     let state = fs::read(file("state.redb")).unwrap();

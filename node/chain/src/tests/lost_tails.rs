@@ -17,7 +17,7 @@ fn lose_tail(dir: &Path, options: StorageOptions) -> Vec<String> {
 }
 
 #[test]
-fn a_checkpoint_above_the_log_waits_for_its_blocks() {
+fn a_checkpoint_ahead_of_the_block_log_is_kept_and_the_lost_blocks_are_repaired() {
     let [dir, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     lose_tail(dir.path(), options(NEVER));
     let peer = open(other.path(), options(NEVER));
@@ -47,7 +47,7 @@ fn a_checkpoint_above_the_log_waits_for_its_blocks() {
 }
 
 #[test]
-fn a_deleted_log_costs_no_state() {
+fn the_checkpoint_survives_a_deleted_block_log() {
     let dir = tempfile::tempdir().unwrap();
     lose_tail(dir.path(), options(NEVER));
     fs::remove_dir_all(dir.path().join("blocks")).unwrap();
@@ -59,7 +59,7 @@ fn a_deleted_log_costs_no_state() {
 }
 
 #[test]
-fn inspection_rewinds_to_the_last_block_and_writes_nothing() {
+fn a_read_only_chain_rewinds_to_its_last_readable_block_without_writing() {
     // With and without the state history to roll back by.
     for state_history in [1, 100].map(StateHistory::Blocks) {
         let dir = tempfile::tempdir().unwrap();
@@ -88,7 +88,7 @@ fn inspection_rewinds_to_the_last_block_and_writes_nothing() {
 }
 
 #[test]
-fn an_unusable_store_is_kept_until_its_successor_is_complete() {
+fn an_unusable_state_store_is_kept_until_the_rebuild_is_complete() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 9);

@@ -69,7 +69,7 @@ fn parts(block: &BlockReader) -> Vec<String> {
 }
 
 #[test]
-fn parts_equal_those_of_the_whole_block() {
+fn partial_reads_return_the_same_data_as_decoding_the_whole_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = busy(dir.path());
     let partial = in_part(&chain);
@@ -100,7 +100,7 @@ fn a_block_is_cached_when_it_is_small_or_read_repeatedly() {
 }
 
 #[test]
-fn a_partial_read_notes_damage_and_sees_the_repair() {
+fn a_partial_read_reports_a_damaged_block_and_succeeds_after_its_repair() {
     let dir = tempfile::tempdir().unwrap();
     let chain = busy(dir.path());
     let (before, good) = (parts(&in_part(&chain)), proven(&chain, BUSY.0));
@@ -121,7 +121,7 @@ fn a_partial_read_notes_damage_and_sees_the_repair() {
 }
 
 #[test]
-fn an_inconsistent_record_with_a_valid_checksum_is_damage() {
+fn a_wrong_proof_or_sender_count_is_damage_despite_a_valid_checksum() {
     for (proven, senders) in [(2, COUNT), (BUSY.0, COUNT - 1)] {
         let dir = tempfile::tempdir().unwrap();
         let chain = busy(dir.path());

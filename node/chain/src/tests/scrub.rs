@@ -106,7 +106,7 @@ pub(super) fn noted(chain: &Chain) -> Vec<u64> {
 }
 
 #[test]
-fn damaged_blocks_are_found_and_replaced() {
+fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     assert_eq!(read_on(&mut Scrub::new(chain.clone())), Scrubbed::End);
@@ -164,7 +164,7 @@ fn damaged_blocks_are_found_and_replaced() {
 }
 
 #[test]
-fn a_lost_tail_below_the_checkpoint_is_noted_and_its_receipts_are_computed_again() {
+fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     chain.close().unwrap();
@@ -189,7 +189,7 @@ fn a_lost_tail_below_the_checkpoint_is_noted_and_its_receipts_are_computed_again
 }
 
 #[test]
-fn receipts_are_not_computed_without_the_state_below_their_block() {
+fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, good) = (decided(dir.path()), given(&decided(peer_dir.path()), 5));
     damage(dir.path(), &chain, 5);
@@ -208,7 +208,7 @@ fn receipts_are_not_computed_without_the_state_below_their_block() {
 }
 
 #[test]
-fn a_block_that_is_whole_again_is_noted_no_more() {
+fn a_scrub_clears_the_damage_mark_of_an_intact_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = decided(dir.path());
     chain
@@ -224,7 +224,7 @@ fn a_block_that_is_whole_again_is_noted_no_more() {
 }
 
 #[test]
-fn a_block_whose_receipts_nobody_has_is_replaced_without_them() {
+fn a_block_is_repaired_without_receipts_if_no_peer_has_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     damage(dir.path(), &chain, 5);

@@ -1,7 +1,9 @@
-//! Reads the upper part of a large state ahead of the first blocks, which would otherwise wait for it one node at a time.
+//! Reads the upper part of a large state at startup. The first blocks would otherwise wait for the
+//! disk, one trie node at a time.
 //!
-//! Branches go into the cache, level by level, since every change needs those at the top. The accounts
-//! are read once in order and not kept: that puts them into the system's page cache, and finds the storage tries.
+//! Branches go into the trie cache level by level, since every change needs those at the top. The
+//! accounts are read once in order and not kept. That loads them into the operating system's page
+//! cache, and finds the storage tries.
 
 #[cfg(test)]
 mod tests;
@@ -18,33 +20,36 @@ use axolotl_ledger::{
 use super::{CachedBase, TYPICAL_BYTES};
 use crate::{Chain, StorageError, priority::at_low_priority};
 
-/// The first few blocks read all of a state with fewer accounts and slots.
+/// A state with fewer accounts and slots is not warmed up: the first few blocks read all of it.
 const MIN_LEAVES: u64 = 1 << 16;
-/// Most branches that are read: all those of a million accounts. More would cost an idle node memory, and spare each change less.
+/// Limit on the branches that are read: all those of a million accounts. Further branches would
+/// cost an idle node memory, and each would speed up fewer changes.
 const MAX_BRANCHES: usize = 1 << 15;
-/// Most accounts that are read, about 100 MB of the store. A start must not cost more as the state grows.
+/// The accounts are read only if there are at most this many, about 100 MB of the store. The cost
+/// of a start must not keep growing with the state.
 const MAX_ACCOUNTS: u64 = 1 << 21;
-/// Branches that one step reads.
-const STEP_BRANCHES: usize = 1_024;
+const BRANCHES_PER_STEP: usize = 1_024;
 
 /// Warms the caches of a chain, in steps.
 #[derive(Debug)]
 pub struct WarmUp {
     chain: Chain,
+    /// `None` if the state is too small to need a warm-up.
     walk: Option<Walk>,
 }
 
 impl WarmUp {
-    /// Starts at the root of a chain that has its state.
+    /// Prepares the warm-up of a chain, which must have its state.
     pub fn new(chain: Chain) -> Self {
         let is_large = chain.inner.layers.base().leaves() >= MIN_LEAVES;
-        // The other half is for the buckets that blocks use.
-        let fitting = chain.inner.options.trie_cache_bytes / 2 / TYPICAL_BYTES;
-        let walk = is_large.then(|| Walk::new(fitting.min(MAX_BRANCHES)));
+
+        // Fill only half of the cache, to leave room for the buckets that blocks will read.
+        let branches_that_fit = chain.inner.options.trie_cache_bytes / 2 / TYPICAL_BYTES;
+        let walk = is_large.then(|| Walk::new(branches_that_fit.min(MAX_BRANCHES)));
         Self { chain, walk }
     }
 
-    /// Reads for some milliseconds at low priority, and returns whether more is left.
+    /// Reads for a few milliseconds at low priority, and returns whether to call this again.
     ///
     /// # Errors
     /// When the store fails.
@@ -52,74 +57,91 @@ impl WarmUp {
         let Some(walk) = &mut self.walk else {
             return Ok(false);
         };
-        // Only the view of the newest checkpoint fills the cache.
+
+        // Take a new view for each step: only a view of the newest checkpoint can fill the cache.
         let view = self.chain.inner.layers.cached_base();
         Ok(at_low_priority(|| walk.step(&view))??)
     }
 }
 
-/// What is left to read.
+/// A breadth-first walk over the tries, and a scan of the accounts.
 #[derive(Debug)]
 struct Walk {
     branches: VecDeque<BranchKey>,
-    /// Branches that may still be added to the queue.
+    /// How many more branches may be added to the queue.
     room: usize,
-    /// First bytes of the keys of the accounts.
+    /// The first bytes of the account keys that are still to be read. Each takes one step.
     accounts: RangeInclusive<u8>,
 }
 
 impl Walk {
-    fn new(most_branches: usize) -> Self {
+    fn new(max_branches: usize) -> Self {
         let mut walk = Self {
             branches: VecDeque::new(),
-            room: most_branches,
+            room: max_branches,
             accounts: 0..=u8::MAX,
         };
-        walk.add(root_of(None));
+        walk.enqueue(root_key(None));
         walk
     }
 
-    fn add(&mut self, key: BranchKey) {
-        if let Some(room) = self.room.checked_sub(1) {
-            self.room = room;
+    /// Queues a branch for reading, unless the limit on branches is reached.
+    fn enqueue(&mut self, key: BranchKey) {
+        if self.room > 0 {
+            self.room -= 1;
             self.branches.push_back(key);
         }
     }
 
-    /// Returns whether there was something to read.
+    /// Reads some queued branches, or else the next range of accounts. Returns whether there was
+    /// anything to read.
     fn step(&mut self, view: &CachedBase) -> Result<bool, StateError> {
         if !self.branches.is_empty() {
             self.read_branches(view)?;
             return Ok(true);
         }
-        let accounts = view.branch(&root_of(None))?.map_or(0, |root| root.leaves());
-        let Some(byte) = self.accounts.next().filter(|_| accounts <= MAX_ACCOUNTS) else {
+
+        let account_count = view
+            .branch(&root_key(None))?
+            .map_or(0, |root| root.leaves());
+        let Some(first_byte) = self.accounts.next() else {
             return Ok(false);
         };
-        let (mut first, mut last) = (FIRST_KEY, LAST_KEY);
-        (first[0], last[0]) = (byte, byte);
-        view.base.accounts_from(first, last, &mut |key, account| {
-            if account.storage_root != EMPTY_ROOT_HASH {
-                self.add(root_of(Some(key)));
-            }
-        })?;
+        if account_count > MAX_ACCOUNTS {
+            return Ok(false);
+        }
+
+        let mut first_key = FIRST_KEY;
+        let mut last_key = LAST_KEY;
+        first_key[0] = first_byte;
+        last_key[0] = first_byte;
+        view.base
+            .accounts_from(first_key, last_key, &mut |key, account| {
+                if account.storage_root != EMPTY_ROOT_HASH {
+                    self.enqueue(root_key(Some(key)));
+                }
+            })?;
         Ok(true)
     }
 
+    /// Reads queued branches into the cache, and queues those of their children that are branches.
     fn read_branches(&mut self, view: &CachedBase) -> Result<(), StateError> {
-        for _ in 0..STEP_BRANCHES {
+        for _ in 0..BRANCHES_PER_STEP {
             let Some(key) = self.branches.pop_front() else {
                 break;
             };
-            // A small trie has none, and a checkpoint may have removed one.
+
+            // A small trie has no branch at its root, and a checkpoint may have removed a branch
+            // since it was queued.
             let Some(branch) = view.branch(&key)? else {
                 continue;
             };
+
             for (nibble, child) in branch.children() {
                 if child.leaves > BUCKET_LEAVES {
-                    let mut below = key;
-                    below.prefix.push(nibble);
-                    self.add(below);
+                    let mut child_key = key;
+                    child_key.prefix.push(nibble);
+                    self.enqueue(child_key);
                 }
             }
         }
@@ -127,7 +149,8 @@ impl Walk {
     }
 }
 
-fn root_of(account: Option<B256>) -> BranchKey {
+/// Returns the key of the root of an account's storage trie, or of the account trie for `None`.
+fn root_key(account: Option<B256>) -> BranchKey {
     let prefix = Nibbles::new();
     BranchKey { account, prefix }
 }

@@ -33,7 +33,7 @@ fn is_fork(error: &RecordError) -> bool {
 }
 
 #[test]
-fn a_chain_against_the_base_is_a_conflict() {
+fn a_record_conflicts_with_blocks_above_its_base_or_another_block_at_its_base() {
     let (_dir, chain) = three_blocks();
     let base_two = {
         let (_other_dir, other) = three_blocks();
@@ -65,7 +65,7 @@ fn a_chain_against_the_base_is_a_conflict() {
 }
 
 #[test]
-fn a_base_above_the_head_waits_for_sync() {
+fn a_record_whose_base_is_above_the_head_is_refused_as_chain_behind() {
     let (_dir, chain) = three_blocks();
     let dir = tempfile::tempdir().unwrap();
     let young = open_four(dir.path(), options());
@@ -94,7 +94,7 @@ fn a_base_above_the_head_waits_for_sync() {
 type Change = fn(&mut EpochRecord);
 
 #[test]
-fn a_record_that_does_not_follow_is_refused() {
+fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
     let (dir, chain) = three_blocks();
     let good = || two_survive(&chain, 5, None);
     let before = standing(&chain);
@@ -177,7 +177,7 @@ fn a_record_that_does_not_follow_is_refused() {
 }
 
 #[test]
-fn an_adopted_block_must_be_the_one_and_must_execute() {
+fn an_adopted_block_must_match_the_record_and_execute_correctly() {
     let (_dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 5]);

@@ -15,7 +15,7 @@ proptest! {
 
     /// Each step ends one of the open requests, and may then abandon the copy with its open requests and its unwritten parts.
     #[test]
-    fn the_state_is_the_same_whatever_the_order_the_batches_and_the_interruptions(
+    fn state_sync_gives_the_same_state_for_any_part_order_batch_size_and_interruption(
         copy_batch_bytes in prop_oneof![Just(0), 1..20_000usize],
         steps in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.1)), 40),
     ) {

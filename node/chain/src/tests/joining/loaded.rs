@@ -33,7 +33,7 @@ fn replayed(peer: &Chain, wanted: Option<Height>) -> u64 {
 }
 
 #[test]
-fn a_joiner_replays_no_load_and_causes_few_checkpoints() {
+fn after_heavy_load_a_joining_node_gets_a_fresh_checkpoint_at_most_once_per_interval() {
     let dir = tempfile::tempdir().unwrap();
     let peer = open_four(dir.path(), options(NEVER));
     grow_by(&peer, 2, &[1, 2, 3]);

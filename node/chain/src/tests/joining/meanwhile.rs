@@ -16,7 +16,7 @@ fn advance(chain: &Chain, to: u64, voters: &[u8]) {
 }
 
 #[test]
-fn a_copy_outlives_checkpoints_dropped_blocks_and_new_validators_of_its_peer() {
+fn state_sync_completes_while_the_peer_checkpoints_prunes_and_changes_validators() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let small = StorageOptions {
         segment_bytes: 64 << 10,

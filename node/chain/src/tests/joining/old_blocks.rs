@@ -43,7 +43,7 @@ fn one(height: u64) -> BlockRanges {
 }
 
 #[test]
-fn a_source_that_forges_every_certificate_is_found_out() {
+fn backfill_refuses_a_batch_in_which_every_certificate_is_forged() {
     let (peer, chain, _dirs) = joined();
     let mut blocks = older(&peer).split_off(130);
     blocks.iter_mut().for_each(forge);
@@ -56,7 +56,7 @@ fn a_source_that_forges_every_certificate_is_found_out() {
 }
 
 #[test]
-fn a_forged_certificate_reaches_nobody_as_verified_and_is_replaced() {
+fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
     let (peer, chain, dirs) = joined();
     fill(&chain, &peer, 1);
     let (mut forged, height) = (given(&peer, 100), Height(100));
@@ -123,7 +123,7 @@ fn a_forged_certificate_reaches_nobody_as_verified_and_is_replaced() {
 }
 
 #[test]
-fn receipts_that_arrive_late_are_found_by_searches_for_logs() {
+fn log_searches_include_blocks_whose_receipts_are_missing_or_repaired_later() {
     let (peer, chain, dirs) = joined();
     let mut blocks = older(&peer);
     for height in [40, 41, 150] {
@@ -172,7 +172,7 @@ fn the_scrub_marks_blocks_that_an_earlier_release_stored_without_receipts() {
 }
 
 #[test]
-fn senders_come_from_signatures_and_a_wrong_contract_address_is_refused() {
+fn backfill_refuses_a_wrong_contract_address_and_senders_are_recovered_on_read() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let peer = open_four(dirs[0].path(), options(NEVER));
     let creation = TxEip1559 {
@@ -255,7 +255,7 @@ fn the_data_of_a_stopped_node_is_read_without_its_state_and_never_changed() {
 }
 
 #[test]
-fn a_snapshot_gives_its_blocks_or_its_state_alone() {
+fn the_blocks_and_the_state_of_a_snapshot_can_each_be_read_without_the_other() {
     let (peer, _, _dirs) = joined();
     let mut file = Vec::new();
     peer.snapshots()
@@ -283,7 +283,7 @@ fn a_snapshot_gives_its_blocks_or_its_state_alone() {
 }
 
 #[test]
-fn an_approved_copy_outlasts_the_time_limit_while_it_progresses_and_displaces_others() {
+fn an_approved_node_displaces_other_state_syncs_and_has_no_time_limit_while_downloading() {
     let dir = tempfile::tempdir().unwrap();
     let peer = open_four(dir.path(), options(NEVER));
     let checkpoint = |height| {

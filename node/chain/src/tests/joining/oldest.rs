@@ -30,7 +30,7 @@ fn stopped(peer: &Chain, own: u64, backfilled: u64) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_lost_or_wrong_oldest_block_is_corrected_at_the_start() {
+fn a_missing_or_wrong_oldest_block_file_is_corrected_at_startup() {
     let peer_dir = tempfile::tempdir().unwrap();
     let peer = many_epochs(peer_dir.path());
     let template = stopped(&peer, OWN, BACKFILLED);
@@ -59,7 +59,7 @@ fn a_lost_or_wrong_oldest_block_is_corrected_at_the_start() {
 }
 
 #[test]
-fn blocks_that_the_copied_state_has_not_indexed_are_not_claimed() {
+fn logged_blocks_that_are_not_indexed_after_state_sync_do_not_count_as_held() {
     let peer_dir = tempfile::tempdir().unwrap();
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, SERVED, &[1, 2, 3]);
@@ -77,7 +77,7 @@ fn blocks_that_the_copied_state_has_not_indexed_are_not_claimed() {
 }
 
 #[test]
-fn a_chain_without_its_block_log_refuses_no_correct_block() {
+fn a_chain_that_lost_its_block_log_accepts_every_valid_block_as_a_repair() {
     let peer_dir = tempfile::tempdir().unwrap();
     let peer = many_epochs(peer_dir.path());
 

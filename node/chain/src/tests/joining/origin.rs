@@ -34,7 +34,7 @@ pub(super) fn peer(dir: &Path) -> Chain {
 }
 
 #[test]
-fn the_genesis_stands_on_the_old_head() {
+fn a_continued_chain_starts_as_the_child_of_the_old_head_without_earlier_blocks() {
     let dir = tempfile::tempdir().unwrap();
     drop(open_moved(dir.path(), None));
     let chain = open_moved(dir.path(), None);
@@ -52,7 +52,7 @@ fn the_genesis_stands_on_the_old_head() {
 }
 
 #[test]
-fn index_and_state_are_rebuilt_from_the_origin_on() {
+fn a_continued_chain_rebuilds_a_lost_index_or_state_from_its_origin() {
     let dir = tempfile::tempdir().unwrap();
     let head = peer(dir.path()).head();
     let index = dir.path().join("blocks/heights.idx");
@@ -65,7 +65,7 @@ fn index_and_state_are_rebuilt_from_the_origin_on() {
 }
 
 #[test]
-fn a_node_joins_by_state_and_backfills_down_to_the_origin() {
+fn a_node_joins_a_continued_chain_by_state_sync_and_backfills_down_to_the_origin() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (peer, chain) = (peer(peer_dir.path()), open_moved(dir.path(), Some(0)));
     join(&chain, &peer);
@@ -80,7 +80,7 @@ fn a_node_joins_by_state_and_backfills_down_to_the_origin() {
 }
 
 #[test]
-fn a_node_that_gets_no_state_builds_that_of_the_origin() {
+fn without_state_sync_a_node_builds_the_genesis_state_of_a_continued_chain() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (peer, chain) = (peer(peer_dir.path()), open_moved(dir.path(), Some(0)));
     assert!(chain.lacks_state());

@@ -232,7 +232,7 @@ fn proofs_verify_on_a_chain_that_began_above_zero() {
 }
 
 #[test]
-fn every_place_in_a_block_is_proven_with_its_outcome() {
+fn proofs_verify_at_every_transaction_index_and_report_success_or_failure() {
     let (_dir, chain) = open_with(|_| {});
     let out_of_gas = Call {
         gas: 23_000,
@@ -303,7 +303,7 @@ fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
 }
 
 #[test]
-fn validators_of_another_genesis_gain_nothing_by_signing_the_trusted_block() {
+fn a_proof_from_another_genesis_is_refused_even_if_its_validators_sign_the_trusted_block() {
     let ((_dir, chain), (_other_dir, other)) = (eventful("a"), open_with(|_| {}));
     // An ordinary block, one with a planned record, and one with a recovery record.
     for (height, code) in [(3, "unanchored"), (4, "not_final"), (7, "not_final")] {
@@ -325,7 +325,7 @@ fn validators_of_another_genesis_gain_nothing_by_signing_the_trusted_block() {
 }
 
 #[test]
-fn an_abandoned_block_is_no_ancestor_of_the_new_timeline() {
+fn a_receipt_from_an_abandoned_timeline_fails_against_a_trusted_block_of_the_new_one() {
     let ((_old_dir, old), (_new_dir, new)) = (open_with(|_| {}), open_with(|_| {}));
     grow_by(&old, 8, &[1, 2, 3]);
     follow(&new, &old, 2);
@@ -444,7 +444,7 @@ fn altered(part: &Value, place: Index, bit: u8) -> Value {
 }
 
 #[test]
-fn no_change_to_a_proof_changes_what_is_accepted() {
+fn a_tampered_proof_is_refused_or_proves_the_same_receipt() {
     let ((_dir, chain), (_other_dir, other)) = (eventful("a"), eventful("b"));
     let config = proptest::test_runner::Config::with_cases(16);
     proptest!(config, |(height in 1..=12_u64, place in any::<Index>(), bit in 0..8_u8)| {
@@ -484,7 +484,7 @@ fn no_change_to_a_proof_changes_what_is_accepted() {
 }
 
 #[test]
-fn oversized_nested_and_newer_files_are_refused() {
+fn oversized_deeply_nested_empty_and_newer_proof_files_are_refused() {
     let nested = "[".repeat(1 << 20);
     for (text, code) in [
         (" ".repeat(MAX_PROOF_BYTES + 1), "too_large"),

@@ -5,7 +5,7 @@ use axolotl_ledger::snapshot::{Part, PartError};
 use super::*;
 
 #[test]
-fn blocks_that_do_not_follow_are_refused() {
+fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -72,7 +72,7 @@ fn blocks_that_do_not_follow_are_refused() {
 }
 
 #[test]
-fn wrong_parts_are_refused_and_can_be_asked_for_again() {
+fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -110,7 +110,7 @@ fn wrong_parts_are_refused_and_can_be_asked_for_again() {
 }
 
 #[test]
-fn records_beside_the_served_block_are_not_believed() {
+fn forged_records_and_proofs_sent_with_an_already_verified_block_are_ignored() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, 30, &[1, 2, 3]);
@@ -149,7 +149,7 @@ fn records_beside_the_served_block_are_not_believed() {
 }
 
 #[test]
-fn own_blocks_keep_their_receipts_and_a_fork_is_refused() {
+fn state_sync_keeps_the_receipts_of_local_blocks_and_refuses_a_forked_peer() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let uncached = StorageOptions {
@@ -177,7 +177,7 @@ fn own_blocks_keep_their_receipts_and_a_fork_is_refused() {
 }
 
 #[test]
-fn older_blocks_of_a_lying_peer_are_refused() {
+fn backfill_refuses_a_whole_batch_if_one_block_proof_or_receipt_is_wrong() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));

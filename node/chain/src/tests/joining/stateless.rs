@@ -49,7 +49,7 @@ fn lose_state(dir: &Path, peer: &Chain) {
 }
 
 #[test]
-fn a_node_that_lost_its_state_copies_another_and_keeps_its_blocks() {
+fn a_node_that_lost_its_state_recovers_by_state_sync_and_keeps_its_blocks() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = peer(peer_dir.path());
     lose_state(dir.path(), &peer);
@@ -72,7 +72,7 @@ fn a_node_that_lost_its_state_copies_another_and_keeps_its_blocks() {
 }
 
 #[test]
-fn without_a_peer_that_gives_its_state_it_is_built_again() {
+fn a_lost_state_is_rebuilt_from_the_block_log_if_no_peer_serves_one() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = peer(peer_dir.path());
     lose_state(dir.path(), &peer);
@@ -131,7 +131,7 @@ fn a_node_joins_without_the_accounts_of_the_genesis() {
 }
 
 #[test]
-fn the_first_block_shows_the_state_root_of_the_genesis() {
+fn the_first_block_is_refused_if_the_genesis_state_root_is_wrong() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options(NEVER));
     grow_by(&chain, 1, &[1, 2, 3]);

@@ -14,7 +14,7 @@ fn numbers(chain: &Chain) -> Vec<u64> {
 }
 
 #[test]
-fn a_node_without_the_older_blocks_names_every_epoch() {
+fn a_node_finds_every_epoch_record_after_state_sync_without_backfill() {
     let (theirs, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(theirs.path());
     let newest = peer.head().validators.epoch().0;
@@ -26,7 +26,7 @@ fn a_node_without_the_older_blocks_names_every_epoch() {
 }
 
 #[test]
-fn records_above_the_checkpoint_and_above_the_head_are_found() {
+fn epoch_records_are_found_before_a_checkpoint_or_a_block_includes_them() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options(NEVER));
     grow_by(&chain, 3, &[1, 2, 3]);

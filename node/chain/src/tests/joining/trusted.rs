@@ -100,7 +100,7 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
 }
 
 #[test]
-fn a_quorum_of_the_next_validators_proves_the_block_that_names_them_in_their_epoch() {
+fn a_block_counts_as_proven_in_the_next_epoch_only_if_a_quorum_of_that_epoch_signed_it() {
     for (voters, proven) in [([1_u8, 2, 3], Epoch(3)), ([1, 2, 4], Epoch(0))] {
         let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let peer = open_four(peer_dir.path(), options(NEVER));
@@ -135,7 +135,7 @@ fn a_quorum_of_the_next_validators_proves_the_block_that_names_them_in_their_epo
 }
 
 #[test]
-fn who_has_the_keys_of_an_old_epoch_names_no_new_validators() {
+fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -173,7 +173,7 @@ fn who_has_the_keys_of_an_old_epoch_names_no_new_validators() {
 }
 
 #[test]
-fn nothing_is_written_before_all_epochs_are_proven() {
+fn state_sync_writes_no_epoch_block_before_all_of_them_are_verified() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -201,7 +201,7 @@ fn nothing_is_written_before_all_epochs_are_proven() {
 }
 
 #[test]
-fn a_file_with_older_blocks_proves_them_however_their_epochs_began() {
+fn older_blocks_in_a_snapshot_verify_across_planned_and_recovery_epochs() {
     let dir = tempfile::tempdir().unwrap();
     let chain = many_epochs(dir.path());
     chain.close().unwrap();
@@ -217,7 +217,7 @@ fn a_file_with_older_blocks_proves_them_however_their_epochs_began() {
 }
 
 #[test]
-fn blocks_are_followed_from_a_trusted_one() {
+fn a_lineage_accepts_only_consecutive_descendants_of_the_trusted_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = many_epochs(dir.path());
     let raw = chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();
@@ -236,7 +236,7 @@ fn blocks_are_followed_from_a_trusted_one() {
 }
 
 #[test]
-fn blocks_from_before_the_copy_are_not_fetched_again() {
+fn backfill_does_not_fetch_blocks_that_the_node_executed_before_state_sync() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -250,7 +250,7 @@ fn blocks_from_before_the_copy_are_not_fetched_again() {
 }
 
 #[test]
-fn blocks_from_before_the_copy_do_not_hide_the_gap_above_them() {
+fn pruning_after_state_sync_does_not_hide_the_gap_above_locally_executed_blocks() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, 1_250, &[1, 2, 3]);

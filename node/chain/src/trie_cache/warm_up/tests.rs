@@ -5,7 +5,7 @@ use axolotl_storage::state_store::{StateHistory, StateStore};
 use super::*;
 
 #[test]
-fn the_cache_gets_the_upper_branches_first_and_no_more_than_allowed() {
+fn warm_up_caches_the_upper_branches_first_and_stops_at_its_limit() {
     let key = |number: u64| keccak256(number.to_be_bytes());
     let mut diff = StateDiff::default();
     for number in 0..5_000 {
