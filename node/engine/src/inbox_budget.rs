@@ -1,20 +1,23 @@
-//! Bounds an inbox in bytes. Its channel bounds only the number of messages, and a peer chooses their size.
+//! Limits the total size of the messages in an *inbox*, a channel of messages from peers.
+//!
+//! A channel limits only the number of messages, and peers choose the size of each.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Messages up to this size are not counted, so that large ones never displace votes: a full inbox of the engine holds 8 MiB
-/// of them.
+/// Messages up to this size are exempt from the budget, so that large messages never displace
+/// votes. If the engine's inbox is full of exempt messages, they take 8 MiB.
 const FREE_BYTES: usize = 2 << 10;
 
-/// Bytes that the messages in an inbox may take. Clones share them.
+/// The bytes that the messages in an inbox may occupy. Clones share one budget.
 #[derive(Clone, Debug)]
 pub(crate) struct InboxBudget(Arc<Semaphore>);
 
-/// The bytes of one message, given back on drop.
+/// The bytes that one message occupies. Dropping this value returns them to the budget.
 #[derive(Debug, Default)]
 pub(crate) struct Charge {
+    /// `None` for a message that is exempt.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -24,14 +27,17 @@ impl InboxBudget {
         Self(Arc::new(Semaphore::new(max_bytes)))
     }
 
-    /// Takes the bytes of a message; `None` when the message must be dropped.
-    pub(crate) fn charge(&self, bytes: usize) -> Option<Charge> {
-        if bytes <= FREE_BYTES {
+    /// Reserves room for a message. Returns `None` if there is none, and the message must then be
+    /// dropped.
+    pub(crate) fn charge(&self, message_bytes: usize) -> Option<Charge> {
+        if message_bytes <= FREE_BYTES {
             return Some(Charge::default());
         }
-        let permit = Arc::clone(&self.0).try_acquire_many_owned(bytes.try_into().ok()?);
+
+        let permits = u32::try_from(message_bytes).ok()?;
+        let permit = Arc::clone(&self.0).try_acquire_many_owned(permits).ok()?;
         Some(Charge {
-            _permit: Some(permit.ok()?),
+            _permit: Some(permit),
         })
     }
 }

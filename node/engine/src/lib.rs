@@ -1,18 +1,18 @@
-//! Performs what consensus decides, fetches blocks, and passes transactions on.
+//! Performs the effects of consensus, fetches missing blocks, and distributes transactions.
 //!
-//! | module | task or thread | owns |
+//! | Module | Runs on | Owns |
 //! |---|---|---|
 //! | [`engine`] | threads `engine` and `worker` | consensus driver and its log; the chain's writer |
-//! | [`sync`] | one task | requests for blocks |
+//! | [`sync`] | one task | requests for blocks and state |
 //! | [`transactions`] | two tasks | gossip of transactions |
 //!
-//! All channels are bounded; their constants are defined beside them, and document what happens
-//! when they are full.
+//! All channels are bounded. The capacity of each is a constant in its module, whose documentation
+//! says what happens when the channel is full.
 
 pub mod engine;
 mod inbox_budget;
 pub mod sync;
-/// A small chain for tests, shared with those of `axolotl-chain`.
+/// A small chain for tests, shared with the tests of `axolotl-chain`.
 #[cfg(test)]
 #[path = "../../chain/src/tests/support/mod.rs"]
 mod test_chain;

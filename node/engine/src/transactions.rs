@@ -1,14 +1,20 @@
-//! Distribution of transactions between the pool, the peers and the leader.
+//! Distributes transactions between the pool, the peers and the leader.
 //!
-//! - A transaction from a client is gossiped to all peers: at once when it is alone, in batches under load.
-//! - A transaction from a peer is decoded and its sender recovered on the blocking pool, then added
-//!   to the pool. It is relayed only if no block holds it soon: its first node reaches the other nodes itself,
-//!   unless a connection is missing, and a second copy costs them as much as the first.
-//! - A transaction of this node's clients that blocks pass over is sent directly to the leader and to the next one,
-//!   until it is gone: a leader that never receives a transaction would otherwise remain leader of empty blocks.
-//! - A peer that connects receives the transactions of the pool. One that was syncing then [copies](pool_sync) the pool later.
-//! - Transactions in the pool's journal are added to the pool again after a restart ([`Readmission`]),
-//!   and gossiped again once this node has caught up.
+//! The *entry node* of a transaction is the node to which a client has submitted it.
+//!
+//! - The entry node gossips a transaction to all peers: at once if it is idle, and in batches under
+//!   load.
+//! - A node that receives a transaction from a peer decodes it and recovers its sender on a
+//!   blocking thread, and adds it to the pool. The node *relays* the transaction only if no block
+//!   includes it soon. Unless a connection is missing, the entry node has reached all other nodes
+//!   itself, and a duplicate costs them as much as the original.
+//! - If blocks skip a transaction, its entry node sends a *reminder*: it sends the transaction
+//!   directly to the leader and the next leader, until the transaction leaves the pool. Otherwise a
+//!   leader that never received the transaction would go on leading with empty blocks.
+//! - A peer that connects is sent the transactions in the pool. A peer that is still syncing then
+//!   discards most of them, and [fetches the pool](pool_sync) later.
+//! - After a restart, the transactions in the pool's journal return to the pool ([`Readmission`]).
+//!   They are gossiped again once this node has caught up.
 
 mod early;
 pub mod pool_sync;
@@ -36,73 +42,91 @@ use crate::{
     inbox_budget::{Charge, InboxBudget},
 };
 
-/// Own transactions that wait to be gossiped; further ones are not gossiped.
-const OUTBOX: usize = 8_192;
-/// Batches from peers that may wait to be decoded; beyond that they are dropped: other peers and
-/// the sender's own node hold them.
-const INBOX: usize = 1_024;
-/// The same in bytes: twice what the network queues, and seconds of work for the decoders.
-const INBOX_BYTES: usize = 2 * MAX_QUEUED_TRANSACTION_BYTES;
-/// Batches that one thread takes when all were busy: few enough that another core soon has work, too.
-const DECODED_TOGETHER: usize = 16;
-/// Transactions that one batch gathers.
+/// Limit on the transactions of clients that wait to be gossiped. Further ones are not gossiped.
+const OUTBOX_CAPACITY: usize = 8_192;
+/// Limit on the batches from peers that wait to be decoded. Further batches are dropped: their
+/// entry nodes and other peers still hold the transactions.
+const INBOX_CAPACITY: usize = 1_024;
+/// Limit on the total size of the batches that wait to be decoded. It is twice what the network
+/// queues, and amounts to seconds of work for the decoding threads.
+const MAX_INBOX_BYTES: usize = 2 * MAX_QUEUED_TRANSACTION_BYTES;
+/// Limit on the waiting batches that one decoding thread takes at once. It is low enough that
+/// another core soon gets work too.
+const MAX_BATCHES_PER_DECODER: usize = 16;
+
+/// Limit on the transactions in a batch that this node gossips.
 const BATCH_COUNT_MAX: usize = 512;
-/// Least time between two batches. A client that waits for each receipt does not send more often.
-const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// Time between the batches of a busy node. A message costs each peer as much as three transfers; half of a busy chain's
-/// block time delays no transaction by more than one block.
-const BATCH_INTERVAL_MAX: Duration = Duration::from_millis(30);
-/// Pause between two transactions of clients at which a node is busy: a batch then has a dozen.
-const BUSY_SPACING: Duration = Duration::from_micros(2_500);
-/// Batches from peers that may wait to be relayed; further ones are not. More wait only when blocks are long in
-/// coming or the pool fills, and then second copies are the first thing to save.
-const HELD_MAX: usize = 64;
-/// Least time after which a batch is relayed if a transaction of it is still in no block.
+/// Shortest interval between two gossiped batches, unless the second is full. It does not delay a
+/// client that waits for each receipt, because such a client sends less often.
+const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval between the batches of a busy node. Batching pays because a message costs each peer as
+/// much as three transfers. This is half the block time of a busy chain, so it delays a transaction
+/// by at most one block.
+const MAX_BATCH_INTERVAL: Duration = Duration::from_millis(30);
+/// A node counts as busy if its clients submit transactions at this interval or faster. A batch
+/// then has a dozen transactions.
+const BUSY_ARRIVAL_INTERVAL: Duration = Duration::from_micros(2_500);
+
+/// Limit on the batches from peers that wait to be relayed. Further batches are not relayed. The
+/// limit is reached only if blocks are slow or the pool is filling, and duplicates are then the
+/// first work to shed.
+const RELAY_QUEUE_CAPACITY: usize = 64;
+/// Time for which a batch waits, at least, before it is relayed. It is relayed only if one of its
+/// transactions is then still in no block.
 const RELAY_DELAY: Duration = Duration::from_millis(250);
-/// The same after a block above [`BATCH_GAS`]. Transactions then wait longer for their block although the leader has them, and
-/// second copies would take the CPU that large blocks save.
+/// Replaces [`RELAY_DELAY`] after a block above [`BATCH_GAS`]. With such blocks, transactions wait
+/// longer although the leader has them, and duplicates would use up the CPU time that large blocks
+/// save.
 const BUSY_RELAY_DELAY: Duration = Duration::from_millis(400);
-/// A batch that is older is not relayed: the network forgets messages after 1.5 s.
-const RELAY_AGE_MAX: Duration = Duration::from_secs(1);
+/// A batch older than this is not relayed, because the network forgets a message after 1.5 s.
+const MAX_RELAY_AGE: Duration = Duration::from_secs(1);
 const _: () = assert!(RELAY_DELAY.as_millis() < BUSY_RELAY_DELAY.as_millis());
-const _: () = assert!(2 * BUSY_RELAY_DELAY.as_millis() < RELAY_AGE_MAX.as_millis());
-/// Interval at which the pool is searched for transactions that were passed over.
+// A batch that arrives during the delay of earlier batches waits for up to two delays.
+const _: () = assert!(2 * BUSY_RELAY_DELAY.as_millis() < MAX_RELAY_AGE.as_millis());
+
+/// Interval at which the pool is searched for transactions that blocks have skipped.
 const REMINDER_INTERVAL: Duration = Duration::from_millis(500);
-/// When blocks have included nothing of the pool for so long, everything in it counts as passed over.
-const STANDSTILL: Duration = Duration::from_secs(2);
-/// Most transactions in one reminder, one message for transfers. The next one has the others.
-const REMINDED_MAX: usize = 512;
-/// Most transactions given to a peer that connects. Twice a second's worth of a busy chain; the rest
-/// reaches it by gossip, or by the leader's blocks.
-const GREETING_MAX: usize = 4_096;
-/// How often a transaction of the journal that the head does not allow is tried once the node has caught
-/// up, and the pause between: blocks that this node did not know of when it seemed caught up arrive long
+/// If blocks include nothing from the pool for this long, all its transactions count as skipped.
+const INCLUSION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limit on the transactions in a reminder, so that transfers fit in one message. The others are
+/// left for later reminders.
+const MAX_REMINDER_TRANSACTIONS: usize = 512;
+/// Limit on the transactions that are sent to a peer when it connects: two seconds' worth on a busy
+/// chain. The others reach the peer by gossip or in blocks.
+const MAX_TRANSACTIONS_ON_CONNECT: usize = 4_096;
+
+/// Number of attempts, after catching up, to readmit a journaled transaction that the head does not
+/// allow. The node may only seem to have caught up, but the blocks that it still lacks arrive long
 /// before the last attempt.
 const READMISSION_ATTEMPTS: u32 = 15;
-/// See [`READMISSION_ATTEMPTS`].
+/// Interval between the [`READMISSION_ATTEMPTS`].
 const READMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Transactions that arrived from a peer.
+/// A batch of encoded transactions from a peer, which waits to be decoded.
 struct Arrived {
     from: PublicKey,
     batch: Vec<Bytes>,
+    /// Identifies the gossip message. `None` if the peer sent the batch directly.
     token: Option<MessageToken>,
     _charge: Charge,
 }
 
-/// A batch that brought the pool something new, and may have to be relayed.
+/// A gossiped batch that added transactions to the pool, and may have to be relayed.
 struct Held {
     token: MessageToken,
     since: Instant,
+    /// The transactions that the batch added to the pool.
     new: Vec<B256>,
 }
 
-/// A handle for passing transactions to the tasks; cheap to clone.
+/// A handle that passes transactions to the [`TransactionTasks`]. It is cheap to clone.
 #[derive(Clone)]
 pub struct Transactions {
     chain: Chain,
     txpool: TxPool,
+    /// Transactions of this node's clients that wait to be gossiped.
     outbox: mpsc::Sender<Tx>,
+    /// Batches from peers that wait to be decoded.
     inbox: mpsc::Sender<Arrived>,
     budget: InboxBudget,
     held: mpsc::Sender<Held>,
@@ -120,43 +144,42 @@ pub struct TransactionTasks {
     early: early::Waiting,
 }
 
-/// Creates a handle, and the tasks behind it. The arrival of transactions is noted in `spans`.
+/// Creates a handle and the tasks behind it. The arrival of transactions is recorded in `spans`.
 pub fn new(
     chain: Chain,
     txpool: TxPool,
     network: Network,
     spans: Spans,
 ) -> (Transactions, TransactionTasks) {
-    let (outbox, outgoing) = mpsc::channel(OUTBOX);
-    let (inbox, incoming) = mpsc::channel(INBOX);
-    let (held, relayed) = mpsc::channel(HELD_MAX);
-    let (early, retried) = Early::new();
+    let (outbox_sender, outbox_receiver) = mpsc::channel(OUTBOX_CAPACITY);
+    let (inbox_sender, inbox_receiver) = mpsc::channel(INBOX_CAPACITY);
+    let (relay_sender, relay_receiver) = mpsc::channel(RELAY_QUEUE_CAPACITY);
+    let (early_sender, early_receiver) = Early::new();
+
     let handle = Transactions {
-        early,
         chain,
         txpool,
-        outbox,
-        inbox,
-        budget: InboxBudget::new(INBOX_BYTES),
-        held,
+        outbox: outbox_sender,
+        inbox: inbox_sender,
+        budget: InboxBudget::new(MAX_INBOX_BYTES),
+        held: relay_sender,
+        early: early_sender,
         network,
         spans,
     };
-    (
-        handle.clone(),
-        TransactionTasks {
-            handle,
-            outbox: outgoing,
-            inbox: incoming,
-            held: relayed,
-            early: retried,
-        },
-    )
+    let tasks = TransactionTasks {
+        handle: handle.clone(),
+        outbox: outbox_receiver,
+        inbox: inbox_receiver,
+        held: relay_receiver,
+        early: early_receiver,
+    };
+    (handle, tasks)
 }
 
 impl Transactions {
-    /// Gossips a transaction of a client that is in the pool. When the queue is full, it stays in
-    /// the pool until this node builds a block.
+    /// Queues a client's transaction, which is already in the pool, to be gossiped. If the queue is
+    /// full, the transaction is not gossiped, but stays in the pool.
     pub fn announce(&self, tx: Tx) {
         if self.outbox.try_send(tx).is_err() {
             tracing::warn!(
@@ -165,78 +188,98 @@ impl Transactions {
         }
     }
 
-    /// Queues a batch from a peer: gossiped, with its token, or sent directly.
+    /// Queues a batch from a peer to be decoded, or drops the batch if the inbox is full. `token`
+    /// identifies the gossip message, and is `None` if the peer sent the batch directly.
     pub fn arrived(&self, from: PublicKey, batch: Vec<Bytes>, token: Option<MessageToken>) {
-        let bytes = batch.iter().map(|raw| size_of::<Bytes>() + raw.len()).sum();
-        let arrived = self.budget.charge(bytes).map(|charge| Arrived {
-            from,
-            batch,
-            token,
-            _charge: charge,
+        let batch_bytes = batch.iter().map(|raw| size_of::<Bytes>() + raw.len()).sum();
+        let is_queued = self.budget.charge(batch_bytes).is_some_and(|reservation| {
+            let peer_batch = Arrived {
+                from,
+                batch,
+                token,
+                _charge: reservation,
+            };
+            self.inbox.try_send(peer_batch).is_ok()
         });
-        if arrived.is_none_or(|arrived| self.inbox.try_send(arrived).is_err()) {
+
+        if !is_queued {
             tracing::debug!(%from, "transactions dropped: too many wait to be decoded");
         }
     }
 
-    /// Sends the transactions of the pool to a peer that connected: executable ones first, then
-    /// those behind a nonce gap.
+    /// Sends the transactions in the pool to a peer that has just connected: first the executable
+    /// ones, then those behind a nonce gap.
     pub fn greet(&self, peer: PublicKey) {
         let senders = self.txpool.content();
         let pending = senders.iter().flat_map(|sender| &sender.pending);
         let queued = senders.iter().flat_map(|sender| &sender.queued);
-        let raws: Vec<Bytes> = pending
+
+        let batch: Vec<Bytes> = pending
             .chain(queued)
-            .take(GREETING_MAX)
+            .take(MAX_TRANSACTIONS_ON_CONNECT)
             .map(|tx| tx.raw().clone())
             .collect();
-        sent(self.network.send_transactions(peer, &raws));
+        log_send_failure(self.network.send_transactions(peer, &batch));
     }
 
-    /// Adds a transaction of a peer to the pool, judged by the current head: sync may replace the state within a batch.
+    /// Adds a transaction from a peer to the pool.
+    ///
+    /// The head is read again for each transaction, because sync may replace the state in the
+    /// middle of a batch.
     fn pool(&self, tx: Tx) -> Result<(), TxPoolError> {
-        let sender = self.sender_state(tx.sender());
-        let (hash, from) = (tx.hash(), tx.sender());
-        let added = self.txpool.add(tx, TxOrigin::Peer, sender);
-        if added.as_ref().is_ok_and(|added| !added.executable) {
-            self.txpool.advance(&from, self.sender_state(from));
-        }
-        match &added {
-            Ok(_) => self.spans.pooled(hash.0),
+        let hash = tx.hash();
+        let sender = tx.sender();
+        let account = self.sender_state(sender);
+
+        match self.txpool.add(tx, TxOrigin::Peer, account) {
+            Ok(added) => {
+                // A block may have closed the nonce gap since the account was read. Read it again,
+                // or the transaction would not become executable until the next block.
+                if !added.executable {
+                    self.txpool.advance(&sender, self.sender_state(sender));
+                }
+                self.spans.pooled(hash.0);
+                Ok(())
+            }
             Err(error) => {
                 tracing::trace!(%error, "a transaction of a peer was not pooled");
+                Err(error)
             }
         }
-        added.map(drop)
     }
 
-    /// Returns an account at the head; an empty one while there is no state.
+    /// Returns an account as of the head, or an empty account if the chain has no state yet.
     fn sender_state(&self, address: Address) -> SenderState {
         let head = self.chain.head();
-        let state = self.chain.state(head.height());
-        state.map_or_else(
-            |_| SenderState::default(),
-            |state| sender_state(&self.chain.params_above(&head), &*state, address),
-        )
+        match self.chain.state(head.height()) {
+            Ok(state) => sender_state(&self.chain.params_above(&head), &*state, address),
+            Err(_) => SenderState::default(),
+        }
     }
 
-    /// Decodes and pools a batch.
+    /// Decodes a batch from a peer, and adds its transactions to the pool. The valid transactions
+    /// are added even if others in the batch are malformed.
     fn take(&self, batch: &[Bytes]) -> Content {
-        let (mut new, mut is_malformed) = (Vec::new(), false);
+        let mut new_hashes = Vec::new();
+        let mut is_malformed = false;
+
         for raw in batch {
             let hash = keccak256(raw);
             if self.txpool.knows(&hash) {
                 continue;
             }
-            // Its sender may be at a height with a larger limit.
+
+            // The size limit is a chain parameter, and may be higher at the peer's height. So the
+            // peer is at fault only if the transaction exceeds every possible limit.
             if raw.len() as u64 <= MAX_MAX_TRANSACTION_BYTES
                 && let Err(TransactionError::Oversized { .. }) = self.txpool.check_size(raw)
             {
                 continue;
             }
+
             match self.txpool.decode(&hash, raw) {
                 Ok(tx) => match self.pool(Arc::clone(&tx)) {
-                    Ok(()) => new.push(hash),
+                    Ok(()) => new_hashes.push(hash),
                     Err(refusal) => self.early.offer(tx, &refusal),
                 },
                 Err(error) => {
@@ -245,19 +288,29 @@ impl Transactions {
                 }
             }
         }
-        match is_malformed {
-            true => Content::Malformed,
-            false if new.is_empty() => Content::Known,
-            false => Content::New(new),
+
+        if is_malformed {
+            Content::Malformed
+        } else if new_hashes.is_empty() {
+            Content::Known
+        } else {
+            Content::New(new_hashes)
         }
     }
 
-    /// Decodes and pools a batch, and decides about its message.
-    fn process(&self, arrived: Arrived) {
-        match (self.take(&arrived.batch), arrived.token) {
-            (Content::New(new), Some(token)) => {
-                let since = Instant::now();
-                if let Err(error) = self.held.try_send(Held { token, since, new }) {
+    /// Adds a batch from a peer to the pool. If the batch was gossiped, its message is then queued
+    /// for relaying, ignored or rejected.
+    fn process_batch(&self, peer_batch: Arrived) {
+        let outcome = self.take(&peer_batch.batch);
+
+        match (outcome, peer_batch.token) {
+            (Content::New(hashes), Some(token)) => {
+                let candidate = Held {
+                    token,
+                    since: Instant::now(),
+                    new: hashes,
+                };
+                if let Err(error) = self.held.try_send(candidate) {
                     self.network.ignore(error.into_inner().token);
                 }
             }
@@ -266,87 +319,89 @@ impl Transactions {
                 if let Some(token) = token {
                     self.network.reject(token);
                 }
-                self.network.report(arrived.from, Fault::InvalidMessage);
+                self.network.report(peer_batch.from, Fault::InvalidMessage);
             }
+            // A batch that was sent directly is never relayed.
             (Content::New(_) | Content::Known, None) => {}
         }
     }
 
-    /// Returns whether one of these transactions still waits for a block.
+    /// Returns whether any of these transactions is still in the pool, and thus in no block.
     fn any_waits(&self, hashes: &[B256]) -> bool {
         hashes.iter().any(|hash| self.txpool.contains(hash))
     }
 }
 
-/// What a batch from a peer holds.
+/// The result of adding a batch from a peer to the pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Content {
-    /// Transactions that are in the pool because of it: other nodes may need them too.
+    /// The batch added these transactions to the pool. Other nodes may lack them too.
     New(Vec<B256>),
-    /// Nothing that the pool did not know, or takes. Relaying it would let one peer make all nodes send the same
-    /// transactions for ever, in batches that always differ.
+    /// The pool already knew or has refused every transaction. Such a batch is not relayed, or one
+    /// peer could make all nodes send the same transactions for ever, by varying the batches.
     Known,
-    /// Bytes that are no transaction of this chain.
+    /// The batch has an entry that is not a transaction of this chain.
     Malformed,
 }
 
-/// Logs a failure to gossip. Gossip is best effort: unsent transactions are sent to the leader
-/// later.
-fn sent(outcome: Result<(), PublishError>) {
-    if let Err(error) = outcome {
+/// Logs a failure to send transactions. Sending is best effort: a transaction that the leader does
+/// not receive is sent to it later, in a reminder.
+fn log_send_failure(result: Result<(), PublishError>) {
+    if let Err(error) = result {
         tracing::debug!(%error, "transactions were not sent");
     }
 }
 
-/// How far blocks had come through the pool at the last reminder, and since when.
+/// How far blocks had advanced through the pool, in order of arrival, at the last reminder.
 struct Progress {
+    /// The value of [`TxPool::reached`] at that reminder. The pool numbers transactions as they
+    /// arrive, and blocks have skipped the executable ones with lower numbers.
     reached: u64,
+    /// When the pool was last searched for skipped transactions.
     since: Instant,
 }
 
 impl TransactionTasks {
-    /// Runs until every handle is dropped. `caught_up` resolves when this node holds the newest blocks
-    /// and reaches a quorum.
+    /// Runs the tasks until every handle is dropped. `caught_up` must resolve when this node holds
+    /// the newest blocks and is connected to a quorum.
     pub async fn run(self, readmission: Readmission, caught_up: impl Future<Output = ()>) {
-        let Self {
-            handle,
-            outbox,
-            inbox,
-            held,
-            early,
-        } = self;
-        let readmitted = async {
+        let handle = self.handle;
+        let finish_readmission = async {
             caught_up.await;
             readmission.finish(&handle).await;
         };
+
         tokio::join!(
-            send(handle.clone(), outbox),
-            receive(handle.clone(), inbox),
-            relay(handle.clone(), held),
-            early::retry(handle.clone(), early),
-            readmitted
+            gossip_and_remind(handle.clone(), self.outbox),
+            decode_peer_batches(handle.clone(), self.inbox),
+            relay_unincluded_batches(handle.clone(), self.held),
+            early::retry(handle.clone(), self.early),
+            finish_readmission
         );
     }
 }
 
-/// Transactions of the journal that are added to the pool again after a restart.
+/// Returns the transactions in the journal to the pool after a restart.
 ///
-/// They are checked by the rules of the next block, first at the head that this node had when it
-/// stopped, before any peer connects, so that the first peer receives them. Those that this head does
-/// not allow (the balance may come with a later block) are checked again when the node has caught up.
-/// Until then the journal keeps them.
+/// The transactions are checked against the rules of the next block. The first check uses the head
+/// at which this node stopped. It runs before any peer connects, so that the first peer already
+/// receives the transactions.
+///
+/// A transaction that this head does not allow is *deferred*: a later block may fund its sender,
+/// for example. Deferred transactions stay in the journal, and are checked again once the node has
+/// caught up.
 #[derive(Debug, Default)]
 pub struct Readmission {
-    /// Transactions that are in the pool again.
+    /// Transactions that are back in the pool, and have yet to be gossiped.
     admitted: Vec<Tx>,
     /// Transactions that a newer head may allow.
     later: Vec<Tx>,
-    /// Number of transactions that no block can include any more; most of them are in one.
+    /// Number of transactions that no future block can include. Most are already in a block.
     refused: usize,
 }
 
 impl Readmission {
-    /// Adds the transactions that the head allows.
+    /// Adds to the pool the recovered transactions that the current head allows.
     pub fn begin(chain: &Chain, txpool: &TxPool, recovered: Recovered) -> Self {
         let Recovered {
             transactions,
@@ -355,7 +410,8 @@ impl Readmission {
             torn_bytes,
             surplus,
         } = recovered;
-        if damaged + surplus > 0 || torn_bytes > 0 {
+        let is_journal_incomplete = damaged + surplus > 0 || torn_bytes > 0;
+        if is_journal_incomplete {
             tracing::warn!(
                 damaged,
                 torn_bytes,
@@ -363,20 +419,23 @@ impl Readmission {
                 "the transaction journal is incomplete; readmitting the readable transactions"
             );
         }
-        // The pool learns of a fork with the next block otherwise, and would take until then what no block includes.
+
+        // Give the pool the current rules now. Otherwise it would learn of a fork only with the
+        // next block, and until then accept transactions that no block can include.
         if let Ok(forks) = chain.forks() {
             txpool.follow_fork(forks.in_force);
         }
         txpool.follow_params(chain.next_params());
-        let found = transactions.len();
+
+        let journaled_count = transactions.len();
         let mut readmission = Self {
             later: transactions,
             ..Self::default()
         };
         readmission.admit(chain, txpool);
-        if found + interrupted.len() > 0 {
+        if journaled_count + interrupted.len() > 0 {
             tracing::info!(
-                found,
+                found = journaled_count,
                 pooled = readmission.admitted.len(),
                 later = readmission.later.len(),
                 refused = readmission.refused,
@@ -384,56 +443,73 @@ impl Readmission {
                 "readmitted transactions from the journal"
             );
         }
+
+        // Keep the deferred transactions in the journal, so that they survive another restart.
         txpool.set_waiting(readmission.later.clone());
         readmission
     }
 
+    /// Tries to add each deferred transaction to the pool. Does nothing if the chain has no state.
     fn admit(&mut self, chain: &Chain, txpool: &TxPool) {
         let Ok(state) = chain.state(chain.head().height()) else {
             return;
         };
         let params = chain.next_params();
+
         for tx in std::mem::take(&mut self.later) {
-            let sender = sender_state(&params, &*state, tx.sender());
-            match txpool.add(Arc::clone(&tx), TxOrigin::Returned, sender) {
+            let account = sender_state(&params, &*state, tx.sender());
+            match txpool.add(Arc::clone(&tx), TxOrigin::Returned, account) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
                 Err(error) if error.may_pass() => self.later.push(tx),
                 Err(error) => {
-                    tracing::debug!(hash = %tx.hash(), %error, "a transaction of the journal is not admitted again");
+                    tracing::debug!(
+                        hash = %tx.hash(),
+                        %error,
+                        "a transaction of the journal is not admitted again"
+                    );
                     self.refused += 1;
                 }
             }
         }
     }
 
-    /// Gossips the transactions that are in the pool again, and retries those that the head did not
-    /// allow.
+    /// Gossips the transactions that are back in the pool, and retries the deferred ones. Drops
+    /// those that are still deferred after the last attempt.
     async fn finish(mut self, handle: &Transactions) {
         for attempt in 0..READMISSION_ATTEMPTS {
             if attempt > 0 {
                 tokio::time::sleep(READMISSION_INTERVAL).await;
             }
+
+            // Retry on a blocking thread, because reading accounts may wait for the disk.
             if !self.later.is_empty() {
-                let again = handle.clone();
-                let tried = tokio::task::spawn_blocking(move || {
-                    self.admit(&again.chain, &again.txpool);
-                    again.txpool.set_waiting(self.later.clone());
+                let handle = handle.clone();
+                let retry = tokio::task::spawn_blocking(move || {
+                    self.admit(&handle.chain, &handle.txpool);
+                    handle.txpool.set_waiting(self.later.clone());
                     self
                 });
-                match tried.await {
-                    Ok(tried) => self = tried,
+                match retry.await {
+                    Ok(readmission) => self = readmission,
                     Err(_) => return,
                 }
             }
+
             for tx in self.admitted.drain(..) {
-                if handle.txpool.contains(&tx.hash()) && handle.outbox.send(tx).await.is_err() {
+                // A block may have included the transaction since it was readmitted.
+                if !handle.txpool.contains(&tx.hash()) {
+                    continue;
+                }
+                if handle.outbox.send(tx).await.is_err() {
                     return;
                 }
             }
+
             if self.later.is_empty() {
                 return;
             }
         }
+
         for tx in &self.later {
             tracing::warn!(
                 hash = %tx.hash(), sender = %tx.sender(), nonce = tx.nonce(),
@@ -444,121 +520,156 @@ impl Readmission {
     }
 }
 
-/// Decodes batches from peers on as many threads as there are cores. Those that arrive while all are busy are taken
-/// together, so that fewer threads are woken the more there is to do.
-async fn receive(handle: Transactions, mut inbox: mpsc::Receiver<Arrived>) {
+/// Decodes the batches from peers, on at most one blocking thread per core.
+///
+/// Batches that arrive while all threads are busy are passed to the next free thread together. So
+/// the higher the load, the fewer threads are woken per batch.
+async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<Arrived>) {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let decoders = Arc::new(Semaphore::new(cores));
-    let mut waiting = Vec::new();
+    let decoder_permits = Arc::new(Semaphore::new(cores));
+    let mut received = Vec::new();
+
     loop {
-        let Ok(permit) = Arc::clone(&decoders).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&decoder_permits).acquire_owned().await else {
             return;
         };
-        if inbox.recv_many(&mut waiting, DECODED_TOGETHER).await == 0 {
+        let batch_count = inbox
+            .recv_many(&mut received, MAX_BATCHES_PER_DECODER)
+            .await;
+        if batch_count == 0 {
             return;
         }
-        let (handle, batches) = (handle.clone(), std::mem::take(&mut waiting));
+
+        let handle = handle.clone();
+        let batches = std::mem::take(&mut received);
         tokio::task::spawn_blocking(move || {
             for batch in batches {
-                handle.process(batch);
+                handle.process_batch(batch);
             }
             drop(permit);
         });
     }
 }
 
-/// Relays batches of which a transaction is still in no block: a node may lack it that its sender's node does not
-/// reach. A node that has the batch drops the copy by its id.
-async fn relay(handle: Transactions, mut held: mpsc::Receiver<Held>) {
-    let mut waiting = Vec::new();
-    while held.recv_many(&mut waiting, HELD_MAX).await > 0 {
-        let delay = match handle.chain.head().header.gas_used > u64::from(BATCH_GAS) {
-            true => BUSY_RELAY_DELAY,
-            false => RELAY_DELAY,
+/// Relays each gossiped batch that, after a delay, still has a transaction that is in no block.
+///
+/// A node that is not connected to the entry node may lack that transaction. Nodes that already
+/// have the batch drop the duplicate by its message ID.
+async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receiver<Held>) {
+    let mut candidates = Vec::new();
+    while queue.recv_many(&mut candidates, RELAY_QUEUE_CAPACITY).await > 0 {
+        let is_chain_busy = handle.chain.head().header.gas_used > u64::from(BATCH_GAS);
+        let delay = if is_chain_busy {
+            BUSY_RELAY_DELAY
+        } else {
+            RELAY_DELAY
         };
         tokio::time::sleep(delay).await;
-        for Held { token, since, new } in waiting.drain(..) {
-            // The network forgets the others by itself.
-            if since.elapsed() <= RELAY_AGE_MAX && handle.any_waits(&new) {
-                handle.network.accept(token);
+
+        // Accepting a message makes the network relay it. The remaining messages need no answer,
+        // because the network forgets them after a while.
+        for candidate in candidates.drain(..) {
+            let is_recent = candidate.since.elapsed() <= MAX_RELAY_AGE;
+            if is_recent && handle.any_waits(&candidate.new) {
+                handle.network.accept(candidate.token);
             }
         }
     }
 }
 
-/// Gossips own transactions in batches, and reminds leaders of those that they pass over.
-async fn send(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
+/// Gossips the transactions of this node's clients in batches, and periodically reminds the leaders
+/// of those that blocks have skipped.
+async fn gossip_and_remind(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
     let mut progress = Progress {
         reached: 0,
         since: Instant::now(),
     };
-    let mut reminders = tokio::time::interval(REMINDER_INTERVAL);
-    reminders.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut waiting = Vec::new();
-    let (mut last_batch, mut next_batch) = (Instant::now(), Instant::now());
+    let mut reminder_timer = tokio::time::interval(REMINDER_INTERVAL);
+    reminder_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
+    let mut unsent = Vec::new();
+    let mut last_batch_at = Instant::now();
+    let mut next_batch_at = Instant::now();
+
     loop {
         tokio::select! {
-            count = outbox.recv_many(&mut waiting, BATCH_COUNT_MAX) => {
+            count = outbox.recv_many(&mut unsent, BATCH_COUNT_MAX) => {
                 if count == 0 {
                     return;
                 }
-                if count < BATCH_COUNT_MAX && Instant::now() < next_batch {
-                    tokio::time::sleep_until(next_batch.into()).await;
-                    while waiting.len() < BATCH_COUNT_MAX
+
+                // Unless the batch is full, wait until it is due and add what has arrived by then.
+                if count < BATCH_COUNT_MAX && Instant::now() < next_batch_at {
+                    tokio::time::sleep_until(next_batch_at.into()).await;
+                    while unsent.len() < BATCH_COUNT_MAX
                         && let Ok(tx) = outbox.try_recv()
                     {
-                        waiting.push(tx);
+                        unsent.push(tx);
                     }
                 }
-                let raws: Vec<Bytes> = waiting.drain(..).map(|tx| tx.raw().clone()).collect();
-                sent(handle.network.publish_transactions(&raws));
+
+                let batch: Vec<Bytes> = unsent.drain(..).map(|tx| tx.raw().clone()).collect();
+                log_send_failure(handle.network.publish_transactions(&batch));
+
                 let now = Instant::now();
-                next_batch = now + batch_interval(raws.len(), now - last_batch);
-                last_batch = now;
+                next_batch_at = now + batch_interval(batch.len(), now - last_batch_at);
+                last_batch_at = now;
             }
-            _ = reminders.tick() => remind(&handle, &mut progress),
+            _ = reminder_timer.tick() => remind_leaders(&handle, &mut progress),
         }
     }
 }
 
-/// Returns the pause after a batch of `count` transactions that gathered for so long. It grows with their rate.
-fn batch_interval(count: usize, gathered: Duration) -> Duration {
-    let when_busy = BUSY_SPACING.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
-    let load = when_busy.div_duration_f64(gathered.max(BATCH_INTERVAL_MIN));
-    BATCH_INTERVAL_MAX
+/// Returns the interval until the next batch, given that the last one collected `count`
+/// transactions in `collection_time`. The interval grows with the rate of transactions.
+fn batch_interval(count: usize, collection_time: Duration) -> Duration {
+    // The load is the rate of transactions as a fraction of the rate at which a node is busy.
+    let count = u32::try_from(count).unwrap_or(u32::MAX);
+    let collection_time_if_busy = BUSY_ARRIVAL_INTERVAL.saturating_mul(count);
+    let load = collection_time_if_busy.div_duration_f64(collection_time.max(MIN_BATCH_INTERVAL));
+
+    MAX_BATCH_INTERVAL
         .mul_f64(load.min(1.0))
-        .max(BATCH_INTERVAL_MIN)
+        .max(MIN_BATCH_INTERVAL)
 }
 
-/// Sends transactions that blocks pass over to the leader and the next one.
-fn remind(handle: &Transactions, progress: &mut Progress) {
-    let reached = handle.txpool.reached();
-    // Passed over for an interval at least: peers have the transactions of the last milliseconds in another order.
-    let before = if reached > progress.reached {
-        std::mem::replace(&mut progress.reached, reached)
-    } else if progress.since.elapsed() >= STANDSTILL {
+/// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
+/// validator after it.
+fn remind_leaders(handle: &Transactions, progress: &mut Progress) {
+    // Transactions are numbered in order of arrival. Find the number below which they were skipped.
+    let reached_arrival = handle.txpool.reached();
+    let skipped_below = if reached_arrival > progress.reached {
+        // Use the number that blocks had reached at the previous reminder. Peers receive recent
+        // transactions in another order, so a block can overtake one that the leader does have.
+        std::mem::replace(&mut progress.reached, reached_arrival)
+    } else if progress.since.elapsed() >= INCLUSION_TIMEOUT {
+        // Blocks include nothing from this pool, so every transaction counts as skipped.
         u64::MAX
     } else {
         return;
     };
     progress.since = Instant::now();
-    let late = handle.txpool.own_before(before, REMINDED_MAX);
-    if late.is_empty() {
+
+    let skipped = handle
+        .txpool
+        .own_before(skipped_below, MAX_REMINDER_TRANSACTIONS);
+    if skipped.is_empty() {
         return;
     }
-    let late: Vec<Bytes> = late.iter().map(|tx| tx.raw().clone()).collect();
+    let reminder: Vec<Bytes> = skipped.iter().map(|tx| tx.raw().clone()).collect();
+
+    // Assume that the builder of the last block still leads.
     let head = handle.chain.head();
     let members = head.validators.members();
-    let leader = head
+    let leader_index = head
         .last_builder
         .and_then(|key| head.validators.position(&key))
         .unwrap_or(0);
-    for place in [leader, (leader + 1) % members.len()] {
-        sent(
-            handle
-                .network
-                .send_transactions(members[place].public_key, &late),
-        );
+    let next_leader_index = (leader_index + 1) % members.len();
+
+    for index in [leader_index, next_leader_index] {
+        let validator = members[index].public_key;
+        log_send_failure(handle.network.send_transactions(validator, &reminder));
     }
 }
 

@@ -1,4 +1,6 @@
 //! Counts committed transactions, and measures how long pending ones wait for a block.
+//!
+//! A *wait* lasts while transactions are pending and no new block is published.
 
 use std::{
     sync::Arc,
@@ -8,25 +10,29 @@ use std::{
 use axolotl_common::{Height, registry_api::CommitReport};
 use parking_lot::{Mutex, MutexGuard};
 
-/// The source of a node's [`CommitReport`]; clones share it.
+/// Collects the data for a node's [`CommitReport`]. Clones share the data.
 #[derive(Clone, Debug, Default)]
 pub struct CommitMeter(Arc<Mutex<Counts>>);
 
 #[derive(Debug, Default)]
 struct Counts {
+    /// The height of the last published head.
     height: Height,
+    /// The number of transactions that this process has committed.
     transactions: u64,
-    /// Since when transactions are pending without a new block.
+    /// When the current wait started.
     waiting_since: Option<Instant>,
-    /// Longest wait since the last report.
+    /// The longest wait since the last report.
     longest: Option<Duration>,
 }
 
 impl Counts {
-    fn note_wait(&mut self, now: Instant) {
-        let since = self.waiting_since;
-        let wait = since.map(|since| now.saturating_duration_since(since));
-        self.longest = self.longest.max(wait);
+    /// Updates the longest wait with the length of the current wait so far.
+    fn update_longest_wait(&mut self, now: Instant) {
+        let current_wait = self
+            .waiting_since
+            .map(|since| now.saturating_duration_since(since));
+        self.longest = self.longest.max(current_wait);
     }
 }
 
@@ -35,36 +41,51 @@ impl CommitMeter {
         self.0.lock()
     }
 
-    /// Records whether the pool holds executable transactions.
-    pub(super) fn set_pending(&self, now: Instant, is_pending: bool) {
+    /// Records whether the txpool holds executable transactions.
+    pub(super) fn set_pending(&self, now: Instant, has_transactions: bool) {
         let mut counts = self.counts();
-        counts.note_wait(now);
-        counts.waiting_since = is_pending.then(|| counts.waiting_since.unwrap_or(now));
+        counts.update_longest_wait(now);
+
+        if has_transactions {
+            counts.waiting_since.get_or_insert(now);
+        } else {
+            counts.waiting_since = None;
+        }
     }
 
-    /// Records a published head, and the number of transactions that it added. A new epoch at the same height ends no wait.
-    pub(super) fn published(&self, now: Instant, height: Height, transactions: usize) {
+    /// Records a published head, and the number of transactions that it has added to the chain.
+    pub(super) fn published(&self, now: Instant, height: Height, transaction_count: usize) {
         let mut counts = self.counts();
-        if std::mem::replace(&mut counts.height, height) == height {
+
+        // A new epoch publishes the same height again. That is no new block, and ends no wait.
+        if counts.height == height {
             return;
         }
-        counts.transactions += transactions as u64;
-        counts.note_wait(now);
-        counts.waiting_since = counts.waiting_since.and(Some(now));
-        if transactions > 0 {
-            // A block can arrive before its transactions reach the pool.
+        counts.height = height;
+        counts.transactions += transaction_count as u64;
+
+        // The block ends the current wait. Any transactions that are still pending start a new one.
+        counts.update_longest_wait(now);
+        if counts.waiting_since.is_some() {
+            counts.waiting_since = Some(now);
+        }
+
+        // A block can arrive before its transactions reach the txpool. Report a wait of zero then,
+        // because no wait at all would mean that the chain is idle.
+        if transaction_count > 0 {
             counts.longest.get_or_insert(Duration::ZERO);
         }
     }
 
-    /// Returns the report for a heartbeat, and starts the next period.
+    /// Returns the report for a heartbeat, and resets the longest wait for the next one.
     pub fn take(&self, now: Instant) -> CommitReport {
         let mut counts = self.counts();
-        counts.note_wait(now);
-        let millis = |wait: Duration| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        counts.update_longest_wait(now);
+
+        let to_millis = |wait: Duration| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         CommitReport {
             transactions: counts.transactions,
-            longest_wait_ms: counts.longest.take().map(millis),
+            longest_wait_ms: counts.longest.take().map(to_millis),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the evidence that a data directory holds, for the decision at startup, and regains blocks from its consensus log.
+//! Reads what the previous run left in the data directory, for the [`StartupDecision`]. Also
+//! repairs damaged blocks from their copies in the consensus log.
 
 use std::path::Path;
 
@@ -16,178 +17,231 @@ use axolotl_storage::{
 
 use super::{EngineError, next_start};
 
-/// Name of the small record with the [`Amnesia`]. A fit node has none.
+/// Name of the file in the data directory that holds the [`Amnesia`]. It exists only while the
+/// consensus log is known to have lost something.
 const AMNESIA_RECORD: &str = "amnesia";
 
-/// What consensus takes over from the previous run.
+/// Everything that consensus must know at startup about this node's past.
 #[derive(Clone, Debug)]
 pub struct PreviousRun {
-    /// What the files show.
+    /// What the files in the data directory hold.
     pub evidence: DiskEvidence,
     /// Why this volume must never vote again.
     pub unfit: Option<Unfitness>,
-    /// What the registry has shown, unverified.
+    /// The registry's proofs of the frontier, not yet verified.
     pub proofs: FrontierProofs,
-    /// Whether the registry holds this validator as an old copy.
+    /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
     pub is_held: bool,
 }
 
 impl PreviousRun {
-    /// Reads the last seal, and the log from the head's height on.
+    /// Reads the consensus log from the head's height on, the last seal, and any stored reason not
+    /// to vote. The caller adds what the registry reports.
     ///
     /// # Errors
-    /// When a file operation fails. Damage to the log is part of the result.
-    pub fn read(data: &DataDir, log: &ConsensusLog, chain: &Chain) -> Result<Self, EngineError> {
-        let (mut records, mut holes) = (Vec::new(), Vec::new());
-        let stored = log.records_from(chain.head().height())?;
-        for record in stored
+    /// If a file operation fails. Damage to the log is no error, but part of the result.
+    pub fn read(
+        data_dir: &DataDir,
+        log: &ConsensusLog,
+        chain: &Chain,
+    ) -> Result<Self, EngineError> {
+        let recent_records = log.records_from(chain.head().height())?;
+        let last_seal = log.kept();
+
+        // `None` stands for a damaged stretch of the log.
+        let mut log_records = Vec::new();
+        let mut log_holes = Vec::new();
+        for record in recent_records
             .iter()
             .map(Option::as_ref)
-            .chain(log.kept().map(Some))
+            .chain(last_seal.map(Some))
         {
             match record {
-                Some(record) => records.push(LogRecord::decode(&record.bytes)?),
-                None => holes.push(records.len()),
+                Some(record) => log_records.push(LogRecord::decode(&record.bytes)?),
+                None => log_holes.push(log_records.len()),
             }
         }
-        let amnesia = match data.record(AMNESIA_RECORD) {
-            Ok(None) => Some(Amnesia::default()),
-            Ok(Some(bytes)) => borsh::from_slice(&bytes).ok(),
-            Err(DataDirError::Damaged { .. }) => None,
-            Err(error) => return Err(error.into()),
-        };
-        let unfit = if !data.log_matches_volume() {
+
+        let stored_amnesia = read_amnesia(data_dir)?;
+        let volume_unfitness = if !data_dir.log_matches_volume() {
             Some(Unfitness::MissingLog)
-        } else if log.has_lost_kept() || amnesia.is_none() {
+        } else if log.has_lost_kept() || stored_amnesia.is_none() {
+            // Without its seal or its list of losses, the node cannot know where it must not vote.
             Some(Unfitness::DamagedLog)
         } else {
-            data.record(CONFLICT_RECORD)?
-                .map(|why| Unfitness::Conflict {
-                    detail: String::from_utf8_lossy(&why).into_owned(),
+            data_dir
+                .record(CONFLICT_RECORD)?
+                .map(|detail| Unfitness::Conflict {
+                    detail: String::from_utf8_lossy(&detail).into_owned(),
                 })
         };
+
         let evidence = DiskEvidence {
-            key: data.key().public(),
-            volume: data.volume_id(),
-            epoch_records: own_epochs(chain, chain.head().height(), &records)?,
-            log_records: records,
-            log_holes: holes,
+            key: data_dir.key().public(),
+            volume: data_dir.volume_id(),
+            epoch_records: activated_records(chain, chain.head().height(), &log_records)?,
+            log_records,
+            log_holes,
             highest_block_ever_held: chain.logged_height(),
-            stored_amnesia: amnesia.unwrap_or_default(),
+            stored_amnesia: stored_amnesia.unwrap_or_default(),
         };
         Ok(Self {
             evidence,
-            unfit,
+            unfit: volume_unfitness,
             proofs: FrontierProofs::default(),
             is_held: false,
         })
     }
 
-    /// Decides for the chain's present head.
+    /// Decides how the node continues from the chain's current head.
     pub fn decide(&self, chain: &Chain) -> StartupDecision {
-        let mut startup = StartupDecision::decide(
+        let mut decision = StartupDecision::decide(
             &chain.spec().chain,
             &next_start(chain),
             &self.evidence,
             &self.proofs.certificates,
         );
-        // The node could not notice a short consensus log without the head's certificate.
-        if startup.action == StartupAction::StartConsensus && chain.repairs().has_lost_head() {
-            startup.action = StartupAction::AwaitSync;
+
+        // If the head's block is lost, wait until it is repaired. Without the head's certificate,
+        // the node could not notice that its consensus log was truncated.
+        if decision.action == StartupAction::StartConsensus && chain.repairs().has_lost_head() {
+            decision.action = StartupAction::AwaitSync;
         }
-        startup
+        decision
     }
 }
 
-/// Returns the recovery, forced and restart records that this node had put into force from a height on. One whose file is lost is
-/// still in the first block of its epoch, if the node has logged that.
-fn own_epochs(
+/// Reads what the consensus log is known to have lost. Returns `None` if that file is damaged.
+fn read_amnesia(data_dir: &DataDir) -> Result<Option<Amnesia>, DataDirError> {
+    match data_dir.record(AMNESIA_RECORD) {
+        Ok(None) => Ok(Some(Amnesia::default())),
+        Ok(Some(bytes)) => Ok(borsh::from_slice(&bytes).ok()),
+        Err(DataDirError::Damaged { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the recovery, forced and restart records that this node had put into force, from
+/// `from_height` on.
+///
+/// The first block of such an epoch carries its record. So a record whose own file is lost is still
+/// found, if the consensus log holds that block.
+fn activated_records(
     chain: &Chain,
-    base: Height,
+    from_height: Height,
     log: &[LogRecord],
 ) -> Result<Vec<SignedRecord>, StorageError> {
-    let carried = log.iter().filter_map(|record| match &record.entry {
-        LogEntry::Block { bytes, .. }
-            if peek_header(bytes).is_ok_and(|header| has_record(&header)) =>
-        {
-            let signed = Block::decode(bytes, chain.spec().chain.id, &|_| None)
-                .ok()?
-                .record()?;
-            (signed.record.number == record.epoch).then_some(signed)
+    let records_in_logged_blocks = log.iter().filter_map(|log_record| {
+        let LogEntry::Block { bytes, .. } = &log_record.entry else {
+            return None;
+        };
+        if !peek_header(bytes).is_ok_and(|header| has_record(&header)) {
+            return None;
         }
-        _ => None,
+
+        let block = Block::decode(bytes, chain.spec().chain.id, &|_| None).ok()?;
+        let signed = block.record()?;
+        // A planned record is for a later epoch than its block, and was not yet in force.
+        (signed.record.number == log_record.epoch).then_some(signed)
     });
-    Ok(chain
-        .recovery()
-        .records_since(base)?
+
+    let stored_records = chain.recovery().records_since(from_height)?;
+    Ok(stored_records
         .into_iter()
-        .chain(carried)
+        .chain(records_in_logged_blocks)
         .collect())
 }
 
-/// Repairs the damaged blocks up to the head that the consensus log proves, and whose receipts can be computed again. Both the log
-/// and the state history move on, so this comes before consensus starts, and before peers are asked.
+/// Repairs damaged blocks at or below the head from the consensus log. A block can be repaired if
+/// the log proves it final, and its parent's state is still there to compute the receipts again.
+///
+/// The log and the state history both drop old heights as the chain grows. So call this before
+/// consensus starts, and before asking peers for the blocks.
 ///
 /// # Errors
-/// When the disk fails.
+/// If the disk fails.
 pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), StorageError> {
-    let damaged = chain.repairs().damaged().borrow().clone();
-    let Some(&first) = damaged.range(chain.oldest_state().next()..).next() else {
+    let damaged_heights = chain.repairs().damaged().borrow().clone();
+    let lowest_executable = chain.oldest_state().next();
+    let Some(&first_repairable) = damaged_heights.range(lowest_executable..).next() else {
         return Ok(());
     };
-    // The log may be written meanwhile, and may be damaged too: what can be read is verified.
-    let readable = ConsensusLog::read_all(consensus_dir)
+
+    // Skip whatever cannot be read: the log may be damaged too, or be written at the same time.
+    // This is safe because every block that is taken from the log is verified.
+    let log: Vec<_> = ConsensusLog::read_all(consensus_dir)
         .into_iter()
         .flatten()
-        .flatten();
-    let wanted =
-        readable.filter(|record| record.height >= first && damaged.contains(&record.height));
-    let log: Vec<_> = wanted
+        .flatten()
+        .filter(|record| {
+            record.height >= first_repairable && damaged_heights.contains(&record.height)
+        })
         .filter_map(|record| LogRecord::decode(&record.bytes).ok())
         .collect();
-    let (spec, epochs) = (chain.spec(), own_epochs(chain, first, &log)?);
-    for &height in damaged.range(first..) {
-        let begun = epochs
-            .iter()
-            .filter(|signed| signed.record.base_height.next() == height)
-            .max_by_key(|signed| signed.record.number);
-        let validators = match begun {
-            Some(signed) => Ok(ValidatorSet::new(
-                &spec.chain,
-                &signed.record,
-                spec.genesis.axolotl().quorum,
-            )),
-            None => chain.epochs().validators_at(height),
+    let epoch_records = activated_records(chain, first_repairable, &log)?;
+
+    for &height in damaged_heights.range(first_repairable..) {
+        let Some(validators) = validators_of_height(chain, height, &epoch_records) else {
+            continue;
         };
-        let proven = validators
-            .ok()
-            .and_then(|validators| proven_block(&spec.chain, &validators, height, &log, &epochs));
-        let Some(replacement) =
-            proven.and_then(|(proof, bytes)| chain.repairs().with_receipts(bytes.into(), proof))
+        let chain_ref = &chain.spec().chain;
+        let Some((proof, bytes)) =
+            proven_block(chain_ref, &validators, height, &log, &epoch_records)
         else {
             continue;
         };
+        let Some(replacement) = chain.repairs().with_receipts(bytes.into(), proof) else {
+            continue;
+        };
+
         match chain.repairs().repair(height, &replacement) {
             Ok(()) => {
                 tracing::info!(%height, "a damaged block was replaced from the consensus log");
             }
             Err(error) if error.is_fatal() => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, "the consensus log holds no valid replacement for a damaged block");
+                tracing::warn!(
+                    %error,
+                    "the consensus log holds no valid replacement for a damaged block"
+                );
             }
         }
     }
     Ok(())
 }
 
-/// Stores what the log has lost; durable when this returns.
-pub(super) fn remember(data: &DataDir, amnesia: Amnesia) -> Result<(), DataDirError> {
+/// Returns the validators of a height whose block is damaged. If any of `epoch_records` take effect
+/// at that height, the newest of them names the validators.
+fn validators_of_height(
+    chain: &Chain,
+    height: Height,
+    epoch_records: &[SignedRecord],
+) -> Option<ValidatorSet> {
+    let spec = chain.spec();
+    let record_starting_here = epoch_records
+        .iter()
+        .filter(|signed| signed.record.base_height.next() == height)
+        .max_by_key(|signed| signed.record.number);
+
+    match record_starting_here {
+        Some(signed) => Some(ValidatorSet::new(
+            &spec.chain,
+            &signed.record,
+            spec.genesis.axolotl().quorum,
+        )),
+        None => chain.epochs().validators_at(height).ok(),
+    }
+}
+
+/// Durably stores what the consensus log has lost, or removes the file if nothing is lost any more.
+pub(super) fn remember(data_dir: &DataDir, amnesia: Amnesia) -> Result<(), DataDirError> {
     if amnesia == Amnesia::default() {
         tracing::info!(
             "no validator holds a vote of this node that its log lacks; it is fit to vote again"
         );
-        return data.remove_record(AMNESIA_RECORD).map(drop);
+        return data_dir.remove_record(AMNESIA_RECORD).map(drop);
     }
+
     let bytes = borsh::to_vec(&amnesia).expect("writing to a Vec does not fail");
-    data.write_record(AMNESIA_RECORD, &bytes)
+    data_dir.write_record(AMNESIA_RECORD, &bytes)
 }

@@ -1,4 +1,4 @@
-//! Fatal errors of consensus.
+//! The errors that end the engine, and with it the process.
 
 use std::io;
 
@@ -20,28 +20,28 @@ pub enum EngineError {
     /// The state cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
-    /// This release cannot follow the chain any further.
+    /// The chain has activated a fork that this release does not know.
     #[error(transparent)]
     UnknownFork(#[from] UnknownFork),
-    /// The state of the head is not there.
+    /// The state of the head is not available.
     #[error(transparent)]
     NoState(StateUnavailable),
     /// The promises to registries cannot be read or written.
     #[error(transparent)]
     Promises(#[from] PromiseError),
-    /// A small record cannot be read or written.
+    /// A small file in the data directory cannot be read or written.
     #[error(transparent)]
     Data(#[from] DataDirError),
     /// The consensus log cannot be read or written.
     #[error("consensus log: {0}")]
     Log(#[from] LogError),
-    /// The consensus log holds something else than records.
+    /// A record of the consensus log cannot be decoded.
     #[error("the consensus log cannot be read: {0}")]
     Record(#[from] DecodeError),
     /// Consensus cannot continue.
     #[error(transparent)]
     Consensus(#[from] FatalError),
-    /// This chain and a record of the authority exclude each other.
+    /// This node's chain contradicts a record of the authority.
     #[error(
         "this chain contradicts a record of the authority: {0}; the data directory is kept for investigation and can no longer \
          vote: let the node rejoin with a new one"
@@ -50,17 +50,17 @@ pub enum EngineError {
     /// This node built a block that it would not accept.
     #[error("a locally built block is invalid: {0}")]
     OwnBlock(ExecutionError),
-    /// Votes and chain differ.
+    /// Votes decided a block at a height where the chain holds another block, or none.
     #[error(
         "block {block} was decided at height {height}, where the chain has a different block or none"
     )]
     OtherBlock {
         /// Hash of the decided block.
         block: Hash,
-        /// Its height.
+        /// Height of the decided block.
         height: Height,
     },
-    /// A block has another hash than the votes for it.
+    /// The bytes of a decided block do not have the hash that was voted for.
     #[error("decided {decided} but executed {executed}")]
     OtherHash {
         /// Hash in the votes.
@@ -71,9 +71,9 @@ pub enum EngineError {
     /// A decided block cannot be executed.
     #[error("the decided block {block} cannot be executed: {why}")]
     Decided {
-        /// Its hash.
+        /// Hash of the block.
         block: Hash,
-        /// Why not.
+        /// Why the execution failed.
         why: Box<ExecutionRefusal>,
     },
     /// An execution without a time limit was interrupted.
@@ -82,12 +82,12 @@ pub enum EngineError {
     /// A thread did not start.
     #[error("the {name} thread did not start: {source}")]
     Thread {
-        /// Its name.
+        /// Name of the thread.
         name: &'static str,
-        /// Cause.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A task panicked.
+    /// A task of the agent panicked.
     #[error("engine task: {0}")]
     Task(#[from] tokio::task::JoinError),
     /// The worker thread has ended.
@@ -95,23 +95,23 @@ pub enum EngineError {
     WorkerEnded,
 }
 
-/// A contradiction between this chain and a record of the authority.
+/// A contradiction between this node's chain and an epoch record or a commit certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainConflict {
-    /// The blocks contradict the record.
+    /// This node's blocks contradict an epoch record.
     #[error(transparent)]
     Blocks(#[from] Conflict),
-    /// The same validators have also finalised another block.
+    /// The same validators have also finalised another block at one of this node's heights.
     #[error(
         "the registry or its archive holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"
     )]
     Certified {
         /// Hash of the other block.
         block: Hash,
-        /// Its height.
+        /// Height of both blocks.
         height: Height,
     },
-    /// Votes of an epoch that a record has ended decided a block.
+    /// The validators of an epoch decided a block after a record had ended that epoch.
     #[error(
         "block {block} of height {height} was decided by epoch {decided_by}, but a record has put epoch \
          {in_force} into force there: one of the two is a fork"
@@ -119,11 +119,11 @@ pub enum ChainConflict {
     Epochs {
         /// Hash of the block.
         block: Hash,
-        /// Its height.
+        /// Height of the block.
         height: Height,
-        /// Epoch whose votes decided it.
+        /// The epoch whose validators decided the block.
         decided_by: Epoch,
-        /// The epoch of the record.
+        /// The epoch that the record has put into force.
         in_force: Epoch,
     },
 }
@@ -140,10 +140,11 @@ pub enum ExecutionRefusal {
     /// The state could not be read.
     #[error(transparent)]
     State(#[from] StateError),
-    /// This release cannot execute the block.
+    /// The block needs a fork that this release does not know.
     #[error(transparent)]
     UnknownFork(#[from] UnknownFork),
-    /// The block was not executed to its end, or its time stamp is ahead of this node's clock.
+    /// The execution was interrupted, or the block's timestamp is too far ahead of this node's
+    /// clock. The block may still be valid.
     #[error("its execution did not complete")]
     NotYet,
 }
@@ -153,8 +154,8 @@ impl From<ExecutionError> for ExecutionRefusal {
         match error {
             ExecutionError::Interrupted => Self::NotYet,
             ExecutionError::State(error) => Self::State(error),
-            ExecutionError::UnknownFork(why) => Self::UnknownFork(why),
-            ExecutionError::Invalid(why) => Self::Invalid(why),
+            ExecutionError::UnknownFork(fork) => Self::UnknownFork(fork),
+            ExecutionError::Invalid(reason) => Self::Invalid(reason),
         }
     }
 }

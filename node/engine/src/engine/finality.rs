@@ -1,4 +1,4 @@
-//! The time that blocks needed from proposal to commit, over the last minute.
+//! Measures how long the blocks of the last minute took from proposal to commit.
 
 use std::{
     collections::VecDeque,
@@ -9,12 +9,13 @@ use std::{
 use axolotl_common::registry_api::Finality;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Time that is covered.
+/// Blocks that were committed longer ago than this do not count.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Most blocks that are kept: 17 in each second, more than a chain decides over a network.
+/// Limit on the stored samples. It allows 17 blocks per second of the window, which is more than a
+/// chain decides over a network.
 const MAX_BLOCKS: usize = 1_024;
 
-/// Times of the newest blocks; clones share them.
+/// For each recent block, when it was committed and how long it took. Clones share the samples.
 #[derive(Clone, Debug, Default)]
 pub struct FinalityTimes(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
 
@@ -23,31 +24,33 @@ impl FinalityTimes {
         self.0.lock()
     }
 
-    /// Adds the time that a block needed which was committed now.
-    pub(super) fn add(&self, now: Instant, took: Duration) {
-        let mut times = self.times();
-        if times.len() >= MAX_BLOCKS {
-            times.pop_front();
+    /// Records a block that was committed at `now`, `duration` after its proposal.
+    pub(super) fn add(&self, now: Instant, duration: Duration) {
+        let mut samples = self.times();
+        if samples.len() >= MAX_BLOCKS {
+            samples.pop_front();
         }
-        times.push_back((now, took));
+        samples.push_back((now, duration));
     }
 
-    /// Returns median and 99th percentile; `None` when no block was committed.
+    /// Returns the median and the 99th percentile, or `None` if the last minute had no block.
     pub fn summary(&self, now: Instant) -> Option<Finality> {
-        let mut recent: Vec<Duration> = {
-            let mut times = self.times();
-            times.retain(|(at, _)| now.saturating_duration_since(*at) < WINDOW);
-            times.iter().map(|(_, took)| *took).collect()
+        let mut durations: Vec<Duration> = {
+            let mut samples = self.times();
+            samples
+                .retain(|(committed_at, _)| now.saturating_duration_since(*committed_at) < WINDOW);
+            samples.iter().map(|(_, duration)| *duration).collect()
         };
-        recent.sort_unstable();
-        let last = recent.len().checked_sub(1)?;
-        let at = |percent: usize| {
-            let took = recent[(last * percent).div_ceil(100)];
-            u32::try_from(took.as_millis()).unwrap_or(u32::MAX)
+        durations.sort_unstable();
+
+        let last_index = durations.len().checked_sub(1)?;
+        let percentile_ms = |percent: usize| {
+            let duration = durations[(last_index * percent).div_ceil(100)];
+            u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
         };
         Some(Finality {
-            p50_ms: at(50),
-            p99_ms: at(99),
+            p50_ms: percentile_ms(50),
+            p99_ms: percentile_ms(99),
         })
     }
 }

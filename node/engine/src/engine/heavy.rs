@@ -1,6 +1,11 @@
-//! What validators tell their peers about heavy transactions. See docs/decisions/0065-heavy-blocks.md.
+//! The notices that validators send their peers about heavy transactions.
 //!
-//! Like a preview, a notice is unsigned and never relayed: its author is the peer that delivered it.
+//! A transaction is *heavy* if it is too slow for an ordinary block, and then gets a block of its
+//! own. If it is too slow for that block too, it is *set aside*: removed from the txpool, and
+//! refused from then on. See docs/decisions/0065-heavy-blocks.md.
+//!
+//! Like a preview, a notice is unsigned and never relayed, so its author is the peer that delivered
+//! it.
 
 #[cfg(test)]
 mod tests;
@@ -15,17 +20,19 @@ use axolotl_common::{Height, PublicKey, ValidatorSet, crypto::random_bytes};
 use axolotl_consensus::Now;
 use axolotl_txpool::TxPool;
 
-/// First byte of each kind of notice. Earlier releases ignore both as messages of a newer version.
+// A notice's first byte is its tag. Earlier releases ignore both tags, as messages of a newer one.
 const TAG_BLOCK: u8 = 13;
 const TAG_SET_ASIDE: u8 = 12;
-/// Random bytes after the tag: gossip drops a message that it has seen.
+/// Number of random bytes after the tag. Without them, gossip would drop a repeated notice as a
+/// duplicate.
 const SALT_BYTES: usize = 8;
-/// Most hashes in a notice: 4 KiB.
-const MAX_SET_ASIDE: usize = 128;
-/// Interval at which they are repeated, for nodes that were away.
+/// Limit on the transaction hashes in one notice, which then take 4 KiB.
+const MAX_SET_ASIDE_HASHES: usize = 128;
+/// How often a validator repeats the transactions that it has set aside, for nodes that were
+/// offline.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// All that another node needs to build the leader's heavy block at the same time.
+/// All that another node needs in order to build the leader's heavy block at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HeavyBlock {
     pub(super) height: Height,
@@ -33,37 +40,38 @@ pub(super) struct HeavyBlock {
     pub(super) transaction: B256,
 }
 
+/// A validator's message about heavy transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum HeavyNotice {
     /// The author has started to build this block.
     Block(HeavyBlock),
-    /// The transactions that the author has set aside last.
+    /// The hashes of the transactions that the author has most recently set aside.
     SetAside(BTreeSet<B256>),
 }
 
 impl HeavyNotice {
+    /// Encodes the notice as its tag, a random salt, and its body.
     pub(super) fn encode(&self) -> Vec<u8> {
         let (tag, body) = match self {
             Self::Block(block) => {
-                let numbers = [block.height.0, block.timestamp].map(u64::to_le_bytes);
-                (
-                    TAG_BLOCK,
-                    [numbers.as_flattened(), &block.transaction.0].concat(),
-                )
+                let height = block.height.0.to_le_bytes();
+                let timestamp = block.timestamp.to_le_bytes();
+                let body = [&height[..], &timestamp, &block.transaction.0].concat();
+                (TAG_BLOCK, body)
             }
-            Self::SetAside(hashes) => (
-                TAG_SET_ASIDE,
-                hashes.iter().flat_map(|hash| hash.0).collect(),
-            ),
+            Self::SetAside(hashes) => {
+                let body: Vec<u8> = hashes.iter().flat_map(|hash| hash.0).collect();
+                (TAG_SET_ASIDE, body)
+            }
         };
         [&[tag][..], &random_bytes::<SALT_BYTES>(), &body].concat()
     }
 
-    /// Returns `None` for any other message.
+    /// Decodes a notice. Returns `None` if the message is of another kind, or malformed.
     pub(super) fn decode(message: &[u8]) -> Option<Self> {
         let body = message.get(1 + SALT_BYTES..)?;
-        match (message[0], body.as_chunks::<32>()) {
-            (TAG_BLOCK, _) => {
+        match message[0] {
+            TAG_BLOCK => {
                 let (height, rest) = body.split_first_chunk()?;
                 let (timestamp, hash) = rest.split_first_chunk()?;
                 Some(Self::Block(HeavyBlock {
@@ -72,7 +80,11 @@ impl HeavyNotice {
                     transaction: hash.try_into().ok()?,
                 }))
             }
-            (TAG_SET_ASIDE, (hashes, [])) if hashes.len() <= MAX_SET_ASIDE => {
+            TAG_SET_ASIDE => {
+                let (hashes, trailing_bytes) = body.as_chunks::<32>();
+                if !trailing_bytes.is_empty() || hashes.len() > MAX_SET_ASIDE_HASHES {
+                    return None;
+                }
                 Some(Self::SetAside(hashes.iter().map(B256::from).collect()))
             }
             _ => None,
@@ -80,18 +92,23 @@ impl HeavyNotice {
     }
 }
 
-/// The last notices of each validator.
+/// The latest notices of each validator.
 #[derive(Debug, Default)]
 pub(super) struct HeavyNotices {
-    /// Kept until this node reaches the height: the leader may commit the parent first.
+    /// The announced blocks, which are kept until this node reaches their height. An announcement
+    /// arrives early if the leader commits the parent block before this node does.
     blocks: BTreeMap<PublicKey, HeavyBlock>,
     set_aside: BTreeMap<PublicKey, BTreeSet<B256>>,
-    /// When this node last sent its own, and how many transactions it had set aside by then.
+    /// When this node's own notice was last due, and how many transactions it had set aside by
+    /// then.
     sent: (Now, u64),
 }
 
 impl HeavyNotices {
-    /// Keeps a validator's notice, and sets aside what f + 1 validators have, so at least one honest one.
+    /// Stores a validator's notice, and ignores one from any other node.
+    ///
+    /// Sets a transaction aside once f + 1 validators have done so, because at least one of them is
+    /// then honest.
     pub(super) fn receive(
         &mut self,
         from: PublicKey,
@@ -102,42 +119,56 @@ impl HeavyNotices {
         if !validators.contains(&from) {
             return;
         }
+
         match notice {
             HeavyNotice::Block(block) => {
-                self.blocks.retain(|key, _| validators.contains(key));
+                self.blocks.retain(|author, _| validators.contains(author));
                 self.blocks.insert(from, block);
             }
             HeavyNotice::SetAside(hashes) => {
+                // Forget the notices of former validators. Also forget the sender's previous one,
+                // or the sender would be counted twice.
                 self.set_aside
-                    .retain(|key, _| validators.contains(key) && *key != from);
+                    .retain(|author, _| validators.contains(author) && *author != from);
+
+                // A single validator must never be able to drop a transaction, even if f is zero.
+                let required_validators = validators.blocking_minority().max(2);
                 for hash in hashes.iter().filter(|hash| txpool.contains(hash)) {
-                    let others = self.set_aside.values().filter(|other| other.contains(hash));
-                    // One validator is never enough, even where f is zero.
-                    if others.count() + 1 >= validators.blocking_minority().max(2) {
+                    let other_validators = self
+                        .set_aside
+                        .values()
+                        .filter(|other_hashes| other_hashes.contains(hash))
+                        .count();
+                    if other_validators + 1 >= required_validators {
                         txpool.set_aside(hash);
                     }
                 }
+
                 self.set_aside.insert(from, hashes);
             }
         }
     }
 
-    /// Takes the block that a leader has announced for this height.
+    /// Removes and returns the block that `leader` has announced, if it is for `height`.
     pub(super) fn take_block(&mut self, leader: &PublicKey, height: Height) -> Option<HeavyBlock> {
-        self.blocks
-            .get(leader)
-            .filter(|block| block.height == height)?;
+        let announced = self.blocks.get(leader)?;
+        if announced.height != height {
+            return None;
+        }
         self.blocks.remove(leader)
     }
 
-    /// Returns the notice of what this node has set aside, if there is news or a repetition is due.
+    /// Returns the notice of the transactions that this node has set aside, if there are new ones
+    /// or it is time to repeat them. The notice then counts as sent.
     pub(super) fn due(&mut self, now: Now, txpool: &TxPool) -> Option<HeavyNotice> {
-        let count = txpool.counters().set_aside.get();
-        if count == self.sent.1 && now < self.sent.0 + REPEAT_INTERVAL {
+        let set_aside_count = txpool.counters().set_aside.get();
+        let (last_sent_at, count_when_sent) = self.sent;
+        if set_aside_count == count_when_sent && now < last_sent_at + REPEAT_INTERVAL {
             return None;
         }
-        self.sent = (now, count);
-        let hashes = BTreeSet::from_iter(txpool.last_set_aside(MAX_SET_ASIDE));
+        self.sent = (now, set_aside_count);
+
+        let hashes = BTreeSet::from_iter(txpool.last_set_aside(MAX_SET_ASIDE_HASHES));
         (!hashes.is_empty()).then_some(HeavyNotice::SetAside(hashes))
     }
 }

@@ -1,4 +1,4 @@
-//! Metrics of the thread that executes and stores blocks.
+//! The metrics of the worker, which executes and stores blocks.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,14 @@ use prometheus_client::{
 
 use super::{CommitMeter, FinalityTimes};
 
-/// Label of a job.
+/// The label that names the kind of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct JobLabel {
     job: &'static str,
 }
 
-/// Counters and histograms of the engine; clones share them. Each block adds a handful of observations.
+/// The engine's counters and histograms, which clones share. Each block adds only a handful of
+/// observations.
 #[derive(Clone, Debug)]
 pub struct EngineMetrics {
     jobs: Family<JobLabel, Histogram, fn() -> Histogram>,
@@ -30,17 +31,17 @@ pub struct EngineMetrics {
     spans: Spans,
 }
 
-fn durations() -> Histogram {
+fn duration_histogram() -> Histogram {
     Histogram::new(CALL_BUCKETS)
 }
 
 impl Default for EngineMetrics {
     fn default() -> Self {
         Self {
-            jobs: Family::new_with_constructor(durations),
-            execution: durations(),
-            roots: durations(),
-            publication: durations(),
+            jobs: Family::new_with_constructor(duration_histogram),
+            execution: duration_histogram(),
+            roots: duration_histogram(),
+            publication: duration_histogram(),
             late_rounds: Counter::default(),
             future_proposals: Counter::default(),
             finality: FinalityTimes::default(),
@@ -51,41 +52,46 @@ impl Default for EngineMetrics {
 }
 
 impl EngineMetrics {
-    /// Adds the way of transactions through the engine to these spans.
+    /// Makes the engine record in `spans` when transactions are executed and committed.
     pub fn traced_by(self, spans: Spans) -> Self {
         Self { spans, ..self }
     }
 
-    /// Returns the spans of transactions.
+    /// Returns the tracing spans of transactions.
     pub(super) fn spans(&self) -> &Spans {
         &self.spans
     }
 
-    pub(super) fn job(&self, job: &'static str, took: Duration) {
+    /// Records how long a job of the worker took.
+    pub(super) fn job(&self, job: &'static str, duration: Duration) {
         let histogram = self.jobs.get_or_create(&JobLabel { job });
-        histogram.observe(took.as_secs_f64());
+        histogram.observe(duration.as_secs_f64());
     }
 
-    pub(super) fn executed(&self, took: Duration) {
-        self.execution.observe(took.as_secs_f64());
+    /// Records how long the execution of another node's block took.
+    pub(super) fn executed(&self, duration: Duration) {
+        self.execution.observe(duration.as_secs_f64());
     }
 
-    pub(super) fn computed_roots(&self, took: Duration) {
-        self.roots.observe(took.as_secs_f64());
+    /// Records how long the roots of a block that this node built took to compute.
+    pub(super) fn computed_roots(&self, duration: Duration) {
+        self.roots.observe(duration.as_secs_f64());
     }
 
-    pub(super) fn published(&self, took: Duration) {
-        self.publication.observe(took.as_secs_f64());
+    /// Records how long it took to sync blocks to disk and make them visible.
+    pub(super) fn published(&self, duration: Duration) {
+        self.publication.observe(duration.as_secs_f64());
     }
 
-    /// Notes a block that this process has seen proposed, and that is committed now.
-    pub(super) fn committed(&self, proposed: Instant) {
+    /// Records the commit of a block that this process started to build or execute at
+    /// `proposed_at`.
+    pub(super) fn committed(&self, proposed_at: Instant) {
         let now = Instant::now();
-        let took = now.saturating_duration_since(proposed);
-        self.finality.add(now, took);
+        let duration = now.saturating_duration_since(proposed_at);
+        self.finality.add(now, duration);
     }
 
-    /// Returns the time that blocks needed from proposal to commit.
+    /// Returns how long recent blocks took from proposal to commit.
     pub fn finality(&self) -> &FinalityTimes {
         &self.finality
     }
@@ -95,11 +101,12 @@ impl EngineMetrics {
         &self.commits
     }
 
-    /// Counts the rounds that a decided block needed beyond the first.
+    /// Counts the rounds that a decided block needed beyond the first, which is round 0.
     pub(super) fn decided_in(&self, round: u32) {
         self.late_rounds.inc_by(round.into());
     }
 
+    /// Counts a proposal whose timestamp was too far ahead of this node's clock.
     pub(super) fn proposal_ahead_of_clock(&self) {
         self.future_proposals.inc();
     }

@@ -1,4 +1,7 @@
-//! The engine: performs what consensus decides.
+//! The engine: feeds events to the pure consensus core, and performs the I/O that it asks for.
+//!
+//! The engine has two threads. The *runner* owns the validator and its consensus log. The *worker*
+//! builds, executes and stores blocks, and is the only writer of the chain.
 //!
 //! ```text
 //! network ──message──▶ runner ──Input──▶ axolotl_consensus::Validator
@@ -10,14 +13,18 @@
 //! chain sync ───────────────── Apply ──────────────────▶ ┘
 //! ```
 //!
-//! The runner lives on a thread of its own with a single-threaded runtime: it syncs the consensus
-//! log itself, and no other task waits for that. The worker thread is the only writer of the chain.
+//! The runner has a single-threaded runtime of its own, so that no other task has to wait while the
+//! runner syncs the consensus log to disk. Other tasks reach the runner through a bounded queue,
+//! the *inbox*, by means of an [`Engine`] handle.
 //!
-//! [`axolotl_consensus::agent`] decides how the node handles the registry's directives and epoch records,
-//! also when a quorum is lost; [`tasks`] runs its long tasks.
+//! The [agent](axolotl_consensus::agent) decides how the node handles the registry's directives and
+//! epoch records, including when a quorum is lost. [`tasks`] runs the agent's long tasks.
 //!
-//! Guarantees: effects are performed strictly in order; a failed write ends the process before
-//! anything that depends on it leaves it; a height begins only after the block before it is durable.
+//! # Guarantees
+//!
+//! - Effects are performed strictly in order.
+//! - If a write fails, the process ends before it sends anything that depends on that write.
+//! - A height starts only after the previous block is durable.
 
 mod commits;
 mod disk;
@@ -82,140 +89,156 @@ use crate::{
     sync::{ApplyError, ApplyFault},
 };
 
-/// Messages from peers that may wait for the engine; beyond that they are dropped and counted
-/// (peers send votes again, and sync brings blocks).
-const INBOX: usize = 4_096;
-/// The same in bytes: as many as the network queues. The engine reads none while it waits for a state.
-const INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
-/// Introductions of a registry that may wait. They bypass the inbox: a node admits no registered peer before it has accepted one, and
-/// needs those peers to get a state once the validators of the genesis are gone.
-const INTRODUCTIONS: usize = 4;
-/// Answers of the worker that may wait for the engine: more than jobs can be under way, so that the
-/// two never wait for each other.
+/// Limit on the messages in the inbox. Further messages are dropped and counted, which is safe
+/// because peers repeat their votes, and sync fetches missed blocks.
+const INBOX_CAPACITY: usize = 4_096;
+/// Limit on the bytes in the inbox, which equals that of the network's queue. The inbox can fill
+/// up, because the runner does not read it while the chain has no state.
+const MAX_INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
+/// Limit on the queued introductions of registries.
+///
+/// Introductions bypass the inbox, which is not read while the chain has no state. A node admits no
+/// registered peer until it has accepted a registry, and once the validators of the genesis are
+/// gone, only such peers can give it a state.
+const INTRODUCTION_QUEUE_CAPACITY: usize = 4;
+/// Limit on the worker's outputs that wait for the runner. It exceeds what the jobs in progress can
+/// produce, so that runner and worker never block on each other's full queue.
 const DONE_QUEUE: usize = 4 * JOB_QUEUE;
 
-/// Timeout of a directive about a recovery; the registry sends it again.
+/// Time limit for answering a directive about a recovery. After it, the registry sends the
+/// directive again.
 const DIRECTIVE_TIMEOUT: Duration = Duration::from_secs(8);
-/// Timeout of a planned record that the engine has not processed: the engine waits for blocks that its
-/// disk lost, and the registry sends the record again.
+/// Time limit for accepting a planned record. It can expire while the runner waits for blocks that
+/// the disk has lost. The registry then sends the record again.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest time for which a leader that stops waits until another one leads: about that of the round that its absence would
-/// cost otherwise.
+/// How long a leader that is shutting down waits for another validator to take over. This is about
+/// the length of the round that would fail if the leader simply stopped.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A [`Directive::Meet`], and the channel for its result.
+/// A registry's request to be obeyed: the fields of a [`Directive::Meet`], and a reply channel.
 struct Introduction {
     starts: Vec<RegistryStart>,
     take_over: bool,
     reply: oneshot::Sender<DirectiveAnswer>,
 }
 
-/// Inputs of the engine.
+/// A message in the runner's inbox.
 enum Inbound {
-    /// A message of consensus, not yet authenticated.
+    /// A consensus message from a peer, not yet authenticated.
     Message {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
+        /// Counts the bytes against the inbox's budget until the message is dropped.
         _charge: Charge,
     },
-    /// From a peer's status: the highest vote of this node that the peer holds, and the signed note
-    /// of its seal.
+    /// What a peer's status reports about this node: the highest vote by this node that the peer
+    /// holds, and this node's signed note that it has sealed an epoch.
     HighestVote {
         testimony: Box<AmnesiaAnswer>,
         seal: Option<SealNote>,
     },
-    /// The registry's proofs of the frontier, unverified.
+    /// The registry's proofs of the frontier, not yet verified.
     Proofs(FrontierProofs),
-    /// The registry no longer holds this validator.
+    /// The registry no longer forbids this validator to vote as a suspected old copy of its disk.
     Released,
-    /// A directive about a recovery or a record; the reply is its result.
+    /// A directive about a recovery or an epoch record.
     Ordered {
         order: Box<Directive>,
         reply: oneshot::Sender<DirectiveAnswer>,
     },
-    /// A peer asks for a block that is not final.
+    /// A peer asks for a block that is not final, but that this node may have locked or staged.
     LockedWanted {
         block: Hash,
         reply: oneshot::Sender<Option<Bytes>>,
     },
-    /// An unchecked record from a peer.
+    /// An epoch record from a peer, not yet verified.
     RecordGossiped {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
+        /// Counts the bytes against the inbox's budget until the message is dropped.
         _charge: Charge,
     },
-    /// A connected peer, which may lack the pending record or the one in force.
+    /// A peer has connected, and may lack the pending epoch record or the one in force.
     Connected(PublicKey),
-    /// A peer whose last connection has closed.
+    /// The last connection to a peer has closed.
     Disconnected(PublicKey),
-    /// Approvals of a planned record that waits for a block.
+    /// New approvals of a planned record that is not yet in a block.
     Approvals {
         record: Hash,
         approvals: Vec<Approval>,
     },
-    /// This node is about to stop. `done` is dropped when it does not lead, or cannot pass the lead on.
-    Leave { done: oneshot::Sender<()> },
+    /// This node is about to stop.
+    Leave {
+        /// The runner drops this sender once the node is not the leader, or cannot name a
+        /// successor.
+        done: oneshot::Sender<()>,
+    },
 }
 
-/// State of consensus.
+/// The state of consensus, as the runner publishes it to the rest of the node.
 #[derive(Clone, Debug)]
 pub struct EngineStatus {
-    /// Height being decided.
+    /// The height that is being decided.
     pub height: Height,
-    /// Its round.
+    /// The current round of that height.
     pub round: Round,
-    /// Epoch that governs it.
+    /// The epoch that governs that height.
     pub epoch: Epoch,
     /// Whether this node is a member of the epoch.
     pub is_validator: bool,
-    /// Whether it votes in it: a member whose volume the record names and whose amnesia check is
-    /// through.
+    /// Whether this node votes in the epoch. For that it must be a member, run on the volume that
+    /// the epoch record names, and have passed the amnesia check.
     pub voting: bool,
-    /// Until consensus has started: the height that the chain must reach first, because this node once had that block.
+    /// The height that the chain must reach before consensus starts, because this node once had
+    /// that block. `None` once consensus has started.
     pub regains: Option<Height>,
-    /// A block that this node once had, as a lost vote for the next one proves.
+    /// The height of a block that this node once had, because it signed a vote for the next height
+    /// that its log has lost.
     pub forgotten: Option<Height>,
-    /// Whether the registry holds this node as an old copy.
+    /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
     pub is_held: bool,
-    /// Epoch of the newest planned record that waits for a block.
+    /// The epoch of the newest planned record that is not yet in a block.
     pub pending: Option<Epoch>,
-    /// All planned records that wait, each with the reason for which this node does not vote for it yet.
+    /// All planned records that are not yet in a block.
     pub changes: Vec<WaitingChange>,
-    /// Why this node must not vote with this volume.
+    /// Why this node must not vote from this volume.
     pub unfit: Option<Unfitness>,
-    /// The epoch in which this node is sealed; it is sealed in all earlier ones too.
+    /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub sealed: Option<Epoch>,
-    /// Validators for which this process has seen equivocation; as many as a record may name.
+    /// The validators, or the authority, that this process has seen equivocate. Holds at most
+    /// [`MAX_MEMBERS`] keys.
     pub misbehaving: BTreeSet<PublicKey>,
-    /// The first evidence against each of them; none against the authority.
+    /// The first evidence against each validator that has equivocated. The authority has no entry.
     pub evidence: BTreeMap<PublicKey, Evidence>,
-    /// Proposals that this process could not vote for, by validator; as many as a record may name.
+    /// The proposals that this process could not vote for, by proposer. Holds at most
+    /// [`MAX_MEMBERS`] keys.
     pub faults: BTreeMap<PublicKey, ProposalFaults>,
-    /// Rounds that this process saw end without a decision, by proposer; as many as a record may name.
+    /// The number of rounds that this process saw end without a decision, by proposer. Holds at
+    /// most [`MAX_MEMBERS`] keys.
     pub missed_rounds: BTreeMap<PublicKey, u64>,
-    /// The least timeout of a step at this height, raised by slow executions; zero when none was.
+    /// The length to which slow executions have extended the timeouts of this height, or zero.
     pub stretch: Duration,
-    /// Time since which there is work that no block has included.
+    /// Since when there has been work that no block has included.
     pub work_since: Option<Instant>,
-    /// When votes last decided a block in this process.
+    /// When this process last saw votes decide a block.
     pub last_decided: Option<Instant>,
-    /// Whether the amnesia check waits for peers to report this node's votes.
+    /// Whether the amnesia check is waiting for peers to report this node's votes.
     pub asks_for_votes: bool,
 }
 
-/// A planned record that waits for a block.
+/// A planned epoch record that is not yet in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitingChange {
     /// The record.
     pub signed: Arc<SignedRecord>,
-    /// Why this node does not vote for it yet.
+    /// Why this node would not yet vote for a block with the record.
     pub fault: Option<SeatFault>,
 }
 
-/// Proposals of one validator that this process could not vote for.
+/// Counts the proposals of one validator that this process could not vote for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProposalFaults {
     /// Blocks that were not valid.
@@ -227,20 +250,22 @@ pub struct ProposalFaults {
 }
 
 impl EngineStatus {
-    /// The faults as the status and the heartbeat report them.
+    /// Returns the proposal faults in the form that the node's status and heartbeat report.
     pub fn fault_reports(&self) -> Vec<ProposalFaultReport> {
-        let report = |(validator, faults): (&PublicKey, &ProposalFaults)| ProposalFaultReport {
-            validator: *validator,
-            invalid: faults.invalid,
-            not_in_time: faults.not_in_time,
-            withheld: faults.withheld,
-        };
-        self.faults.iter().map(report).collect()
+        self.faults
+            .iter()
+            .map(|(validator, faults)| ProposalFaultReport {
+                validator: *validator,
+                invalid: faults.invalid,
+                not_in_time: faults.not_in_time,
+                withheld: faults.withheld,
+            })
+            .collect()
     }
 
     fn note_missed_round(&mut self, proposer: PublicKey) {
-        let known = self.missed_rounds.contains_key(&proposer);
-        if known || self.missed_rounds.len() < MAX_MEMBERS {
+        let has_entry = self.missed_rounds.contains_key(&proposer);
+        if has_entry || self.missed_rounds.len() < MAX_MEMBERS {
             *self.missed_rounds.entry(proposer).or_default() += 1;
         }
     }
@@ -249,6 +274,7 @@ impl EngineStatus {
         if self.faults.len() >= MAX_MEMBERS && !self.faults.contains_key(&proposer) {
             return;
         }
+
         let faults = self.faults.entry(proposer).or_default();
         match fault {
             ProposalFault::Invalid => faults.invalid += 1,
@@ -258,35 +284,35 @@ impl EngineStatus {
     }
 }
 
-/// Parts of the engine.
+/// Everything that [`Engine::start`] needs from the rest of the node.
 pub struct EngineParts {
-    /// Key of this node.
+    /// The key of this node.
     pub key: KeyPair,
     /// The chain.
     pub chain: Chain,
-    /// The pool.
+    /// The txpool.
     pub txpool: TxPool,
     /// The consensus log.
     pub log: ConsensusLog,
-    /// What the previous run has left.
+    /// What the previous run of this node left on disk.
     pub previous: PreviousRun,
-    /// Data directory of this node.
+    /// The ID of this node's data directory.
     pub volume: VolumeId,
     /// The network.
     pub network: Network,
-    /// Starts of the data directory.
+    /// How often the data directory has been started.
     pub incarnation: u64,
-    /// The data for the status exchange, which the engine updates.
+    /// The data that the network reports to peers, which the engine keeps up to date.
     pub book: StatusBook,
-    /// The data directory, which keeps the promises made in a recovery.
+    /// The data directory, which stores the promises made in a recovery.
     pub data: Arc<DataDir>,
     /// The authority whose directives the node has obeyed.
     pub mandate: watch::Receiver<Mandate>,
-    /// Metrics, which the caller registers.
+    /// The metrics, which the caller registers.
     pub metrics: EngineMetrics,
 }
 
-/// A handle of the engine.
+/// A cloneable handle to the running engine.
 #[derive(Clone)]
 pub struct Engine {
     inbox: mpsc::Sender<Inbound>,
@@ -297,85 +323,99 @@ pub struct Engine {
     book: StatusBook,
     status: watch::Receiver<EngineStatus>,
     behind: watch::Receiver<Height>,
-    /// The runtime of the consensus thread, once that has started.
+    /// The runtime of the runner's thread, once that thread has started.
     thread: Arc<SetOnce<Handle>>,
 }
 
 impl Engine {
-    /// Starts runner and worker. The receiver resolves when the engine ends: with `Ok` after
-    /// `shutdown`, with the error if it cannot continue.
+    /// Starts the runner and the worker.
+    ///
+    /// The returned receiver resolves when the engine ends: with `Ok` after `shutdown`, or with the
+    /// error that keeps it from continuing.
     ///
     /// # Errors
-    /// When the consensus log cannot be read or a thread cannot be started.
+    /// If the stored promises cannot be read, or a thread cannot be started.
     pub fn start(
         parts: EngineParts,
         shutdown: CancellationToken,
     ) -> Result<(Self, oneshot::Receiver<Result<(), EngineError>>), EngineError> {
-        let (inbox, inbound) = mpsc::channel(INBOX);
-        let (introductions, introduced) = mpsc::channel(INTRODUCTIONS);
-        let (jobs, job_queue) = mpsc::channel(JOB_QUEUE);
-        let (done, answers) = mpsc::channel(DONE_QUEUE);
-        let (ended, end) = oneshot::channel();
-        let (chain, book) = (parts.chain.clone(), Arc::clone(&parts.book));
+        let (inbox_sender, inbox) = mpsc::channel(INBOX_CAPACITY);
+        let (introduction_sender, introductions) = mpsc::channel(INTRODUCTION_QUEUE_CAPACITY);
+        let (job_sender, jobs) = mpsc::channel(JOB_QUEUE);
+        let (output_sender, worker_outputs) = mpsc::channel(DONE_QUEUE);
+        let (outcome_sender, outcome_receiver) = oneshot::channel();
+
+        let chain = parts.chain.clone();
+        let status_facts = Arc::clone(&parts.book);
         let worker = Worker::new(
             parts.chain.clone(),
             parts.txpool.clone(),
             parts.key.public(),
-            done,
+            output_sender,
         )
         .measured_by(parts.metrics.clone());
-        let previous = parts.previous.clone();
-        let (runner, status) = Runner::new(parts, jobs.clone())?;
-        let behind = runner.behind.subscribe();
-        spawn("worker", move || worker.run(job_queue))?;
-        let thread = Arc::new(SetOnce::new());
-        let published = Arc::clone(&thread);
-        spawn("engine", move || {
+
+        let previous_run = parts.previous.clone();
+        let (runner, status) = Runner::new(parts, job_sender.clone())?;
+        let height_seen_ahead = runner.behind.subscribe();
+
+        spawn_thread("worker", move || worker.run(jobs))?;
+
+        let runner_runtime = Arc::new(SetOnce::new());
+        let runtime_slot = Arc::clone(&runner_runtime);
+        spawn_thread("engine", move || {
             let outcome = match tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .build()
             {
                 Ok(runtime) => {
-                    drop(published.set(runtime.handle().clone()));
-                    runtime.block_on(runner.run(previous, inbound, introduced, answers, shutdown))
+                    drop(runtime_slot.set(runtime.handle().clone()));
+                    runtime.block_on(runner.run(
+                        previous_run,
+                        inbox,
+                        introductions,
+                        worker_outputs,
+                        shutdown,
+                    ))
                 }
                 Err(source) => Err(EngineError::Thread {
                     name: "engine",
                     source,
                 }),
             };
-            if ended.send(outcome).is_err() {
+            if outcome_sender.send(outcome).is_err() {
                 tracing::debug!("nobody waits for the end of the engine");
             }
         })?;
-        Ok((
-            Self {
-                inbox,
-                introductions,
-                budget: InboxBudget::new(INBOX_BYTES),
-                jobs,
-                chain,
-                book,
-                status,
-                behind,
-                thread,
-            },
-            end,
-        ))
+
+        let engine = Self {
+            inbox: inbox_sender,
+            introductions: introduction_sender,
+            budget: InboxBudget::new(MAX_INBOX_BYTES),
+            jobs: job_sender,
+            chain,
+            book: status_facts,
+            status,
+            behind: height_seen_ahead,
+            thread: runner_runtime,
+        };
+        Ok((engine, outcome_receiver))
     }
 
-    /// Returns once the consensus thread has run a task: never while it is blocked on a lock or a disk.
+    /// Returns once the runner's thread has run an empty task. That cannot happen while the thread
+    /// is blocked on a lock or a disk, so a caller can detect a hang with a timeout.
     pub async fn ping(&self) {
-        // An error means that the engine has stopped, which ends the process.
+        // The task fails only if the engine has stopped, and then the process ends anyway.
         let _ = self.thread.wait().await.spawn(async {}).await;
     }
 
-    /// Records the verdict of the task that watches this engine from outside.
-    pub fn set_hung(&self, hung: bool) {
-        self.book.lock().hung = hung;
+    /// Records whether the task that watches this engine from outside considers it hung.
+    pub fn set_hung(&self, is_hung: bool) {
+        self.book.lock().hung = is_hung;
     }
 
-    /// Returns that verdict. While it holds, [`Self::status`] is stale.
+    /// Returns the value last passed to [`Self::set_hung`]. While the engine is hung,
+    /// [`Self::status`] is stale.
     pub fn is_hung(&self) -> bool {
         self.book.lock().hung
     }
@@ -383,17 +423,17 @@ impl Engine {
     /// Queues a consensus message from a peer.
     ///
     /// # Errors
-    /// Returns the token when the queue is full.
+    /// Returns the token if the inbox is full.
     pub fn deliver(
         &self,
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
     ) -> Result<(), Box<MessageToken>> {
-        let Some((place, charge)) = self.room_for(&bytes) else {
+        let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };
-        place.send(Inbound::Message {
+        permit.send(Inbound::Message {
             from,
             bytes,
             token,
@@ -402,64 +442,67 @@ impl Engine {
         Ok(())
     }
 
-    /// Reserves a place and memory in the inbox for a peer's message.
-    fn room_for(&self, bytes: &[u8]) -> Option<(mpsc::Permit<'_, Inbound>, Charge)> {
-        self.inbox
-            .try_reserve()
-            .ok()
-            .zip(self.budget.charge(bytes.len()))
+    /// Reserves a slot and memory in the inbox for a peer's message.
+    fn reserve_inbox_room(&self, bytes: &[u8]) -> Option<(mpsc::Permit<'_, Inbound>, Charge)> {
+        let permit = self.inbox.try_reserve().ok();
+        let charge = self.budget.charge(bytes.len());
+        permit.zip(charge)
     }
 
-    /// Queues a peer's report of this node's highest vote and seal. Statuses are repeated, so
-    /// a dropped one does no harm.
-    pub fn highest_vote_seen(&self, testimony: AmnesiaAnswer, seal: Option<SealNote>) {
-        let news = {
+    /// Queues a peer's report of this node's highest vote and seal, if the report can matter to the
+    /// runner. A full inbox drops the report, which is harmless because peers repeat their status.
+    pub fn highest_vote_seen(&self, answer: AmnesiaAnswer, seal: Option<SealNote>) {
+        let is_relevant = {
             let status = self.status.borrow();
-            status.asks_for_votes
-                || (status.is_validator && testimony.highest_vote.is_some())
-                || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
+            let may_reveal_lost_vote = status.is_validator && answer.highest_vote.is_some();
+            let may_reveal_lost_seal = seal.is_some_and(|seal| status.sealed < Some(seal.epoch));
+            status.asks_for_votes || may_reveal_lost_vote || may_reveal_lost_seal
         };
-        if news {
-            let testimony = Box::new(testimony);
-            drop(
-                self.inbox
-                    .try_send(Inbound::HighestVote { testimony, seal }),
-            );
+
+        if is_relevant {
+            let report = Inbound::HighestVote {
+                testimony: Box::new(answer),
+                seal,
+            };
+            drop(self.inbox.try_send(report));
         }
     }
 
-    /// Queues the registry's proofs, which may expose this node's disk as an old copy. Every heartbeat repeats them.
+    /// Queues the registry's proofs of the frontier, which may expose this node's disk as an old
+    /// copy. A full inbox drops the proofs, but the answer to every heartbeat repeats them.
     pub fn proofs_seen(&self, proofs: FrontierProofs) {
         if !proofs.is_empty() {
             drop(self.inbox.try_send(Inbound::Proofs(proofs)));
         }
     }
 
-    /// Ends the hold under which this validator started, if there is one.
+    /// Lets this validator vote again, if it started under the registry's hold as a suspected old
+    /// copy.
     pub fn release(&self) {
         if self.status.borrow().is_held {
             drop(self.inbox.try_send(Inbound::Released));
         }
     }
 
-    /// Executes a directive about a recovery, or accepts a record: a planned one waits for a block, others
-    /// are activated.
-    pub async fn obey(&self, order: Directive) -> DirectiveAnswer {
-        let is_planned = |order: &Directive| match order {
+    /// Executes a directive about a recovery, or accepts an epoch record. A planned record then
+    /// waits to be included in a block, and any other record is put into force at once.
+    pub async fn obey(&self, directive: Directive) -> DirectiveAnswer {
+        let is_planned_record = match &directive {
             Directive::EpochRecord { record } => !record.record.kind.takes_effect_between_blocks(),
             _ => false,
         };
-        let is_planned = is_planned(&order);
-        let (timeout, again) = match is_planned {
-            true => (RECORD_TIMEOUT, ResendSubject::Record),
-            false => (DIRECTIVE_TIMEOUT, ResendSubject::Directive),
+        let (timeout, resend_subject) = if is_planned_record {
+            (RECORD_TIMEOUT, ResendSubject::Record)
+        } else {
+            (DIRECTIVE_TIMEOUT, ResendSubject::Directive)
         };
-        let failed = |why: DirectiveError| DirectiveAnswer {
-            outcome: Err(why),
-            recovery: (!is_planned).then(Box::default),
+        let failure = |error: DirectiveError| DirectiveAnswer {
+            outcome: Err(error),
+            recovery: (!is_planned_record).then(Box::default),
         };
+
         let (reply, answer) = oneshot::channel();
-        let is_queued = match order {
+        let is_queued = match directive {
             Directive::Meet { starts, take_over } => {
                 let introduction = Introduction {
                     starts,
@@ -468,46 +511,48 @@ impl Engine {
                 };
                 self.introductions.try_send(introduction).is_ok()
             }
-            order => {
-                let order = Box::new(order);
-                self.inbox
-                    .try_send(Inbound::Ordered { order, reply })
-                    .is_ok()
+            directive => {
+                let inbound = Inbound::Ordered {
+                    order: Box::new(directive),
+                    reply,
+                };
+                self.inbox.try_send(inbound).is_ok()
             }
         };
         if !is_queued {
-            return failed(DirectiveError::Overloaded(again));
+            return failure(DirectiveError::Overloaded(resend_subject));
         }
+
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => failed(DirectiveError::Stopping),
-            Err(_) => failed(DirectiveError::Overloaded(again)),
+            Ok(Err(_closed)) => failure(DirectiveError::Stopping),
+            Err(_elapsed) => failure(DirectiveError::Overloaded(resend_subject)),
         }
     }
 
-    /// Returns the block with this hash if this node is locked on it or has staged it; the block is
-    /// not final.
+    /// Returns the block with this hash if this node is locked on it or has staged it. Such a block
+    /// is not final.
     pub async fn locked_block(&self, block: Hash) -> Option<Bytes> {
         let (reply, answer) = oneshot::channel();
-        let wanted = Inbound::LockedWanted { block, reply };
-        self.inbox.try_send(wanted).ok()?;
+        let request = Inbound::LockedWanted { block, reply };
+        self.inbox.try_send(request).ok()?;
         answer.await.ok()?
     }
 
-    /// Queues a record that a peer gossiped.
+    /// Queues an epoch record that a peer gossiped.
     ///
     /// # Errors
-    /// Returns the token when the queue is full.
+    /// Returns the token if the inbox is full.
     pub fn deliver_record(
         &self,
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
     ) -> Result<(), Box<MessageToken>> {
-        let Some((place, charge)) = self.room_for(&bytes) else {
+        let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };
-        place.send(Inbound::RecordGossiped {
+        permit.send(Inbound::RecordGossiped {
             from,
             bytes,
             token,
@@ -516,77 +561,96 @@ impl Engine {
         Ok(())
     }
 
-    /// Adds approvals to a planned record that waits for a block; invalid ones are ignored. Returns `false` when the engine
-    /// is busy.
+    /// Adds approvals to a planned record that is not yet in a block. Ignores invalid approvals and
+    /// unknown records. Returns `false` only if the inbox is full.
     ///
-    /// Anybody may send some, so the caller's thread verifies them: only new ones reach the inbox, where votes wait.
-    pub fn approve(&self, record: Hash, offered: &[Approval]) -> bool {
-        let (spec, head) = (self.chain.spec(), self.chain.head());
-        let changes = self.status.borrow().changes.clone();
-        let mut waiting = changes.iter().map(|change| &change.signed);
-        let Some(signed) = waiting.find(|signed| signed.record.hash(&spec.chain) == record) else {
+    /// Anybody may send approvals, so they are verified on the caller's thread. Only valid new ones
+    /// reach the inbox, where a flood would delay votes.
+    pub fn approve(&self, record_hash: Hash, offered: &[Approval]) -> bool {
+        let spec = self.chain.spec();
+        let head = self.chain.head();
+
+        let pending_records = self.status.borrow().changes.clone();
+        let approved_record = pending_records
+            .iter()
+            .map(|pending| &pending.signed)
+            .find(|signed| signed.record.hash(&spec.chain) == record_hash);
+        let Some(signed) = approved_record else {
             return true;
         };
+
         let approvals =
             spec.authorities
                 .new_approvals(&spec.chain, &head.validators, signed, offered);
         if approvals.is_empty() {
             return true;
         }
-        let approvals = Inbound::Approvals { record, approvals };
-        self.inbox.try_send(approvals).is_ok()
+
+        let inbound = Inbound::Approvals {
+            record: record_hash,
+            approvals,
+        };
+        self.inbox.try_send(inbound).is_ok()
     }
 
-    /// Passes the lead on before this node stops, if it leads: otherwise the next block would wait for it in vain. Returns after
+    /// Transfers the leadership to another validator, if this node is the leader. Call this before
+    /// the node stops, or the next height loses a round waiting for its proposal. Returns after
     /// [`HANDOVER_TIMEOUT`] at the latest.
     pub async fn hand_over(&self) {
-        let (done, passed) = oneshot::channel();
-        if self.inbox.try_send(Inbound::Leave { done }).is_err() {
+        let (handover_done, handover) = oneshot::channel();
+        let request = Inbound::Leave {
+            done: handover_done,
+        };
+        if self.inbox.try_send(request).is_err() {
             return;
         }
-        if tokio::time::timeout(HANDOVER_TIMEOUT, passed)
-            .await
-            .is_err()
-        {
+
+        let outcome = tokio::time::timeout(HANDOVER_TIMEOUT, handover).await;
+        if outcome.is_err() {
             tracing::info!(
                 "no other validator took over as leader; the next block is delayed by one round"
             );
         }
     }
 
-    /// Reports a connected peer, which may lack the pending record or the one in force. When the queue
-    /// is full, the peer gets the record with the next repetition.
+    /// Reports a newly connected peer, which may lack the pending epoch record or the one in force.
+    /// If the inbox is full, the peer gets the record when this node next repeats it.
     pub fn peer_connected(&self, peer: PublicKey) {
-        if self.status.borrow().pending.is_some() || self.chain.recovery().newest_record().is_some()
-        {
+        let has_pending_record = self.status.borrow().pending.is_some();
+        if has_pending_record || self.chain.recovery().newest_record().is_some() {
             drop(self.inbox.try_send(Inbound::Connected(peer)));
         }
     }
 
-    /// Reports a peer whose last connection has closed. When the queue is full, timeouts detect its failure.
+    /// Reports that the last connection to a peer has closed. If the inbox is full, consensus
+    /// detects the peer's failure by its timeouts instead.
     pub fn peer_disconnected(&self, peer: PublicKey) {
         drop(self.inbox.try_send(Inbound::Disconnected(peer)));
     }
 
-    /// Verifies, executes and stores blocks from sync; returns the new height of the head. Blocks
-    /// the thread, which must not be one of a runtime's own.
+    /// Verifies, executes and stores blocks from sync, and returns the new height of the head.
+    /// This blocks the calling thread, so it must not be called from async code.
     ///
     /// # Errors
-    /// When a block is not what a quorum decided, or the engine is shutting down.
+    /// If a block is not the one that a quorum decided, or the engine is shutting down.
     pub fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
         let (reply, answer) = oneshot::channel();
         let stopped = || ApplyError {
             tip: self.chain.tip().height(),
             why: ApplyFault::Stopped,
         };
+
         self.jobs
             .blocking_send(Job::Apply { blocks, reply })
             .map_err(|_| stopped())?;
         answer.blocking_recv().map_err(|_| stopped())?
     }
 
-    /// Makes the copied state of a later block that of the chain; returns the new height of the head, `None` when it was of no
-    /// use or the engine is shutting down. Blocks the thread, which must not be one of a runtime's own.
+    /// Replaces the chain's state with the state of a later block, which state sync has copied.
+    /// This blocks the calling thread, so it must not be called from async code.
+    ///
+    /// Returns the new height of the head, or `None` if the copy was not adopted or the engine is
+    /// shutting down.
     pub fn adopt(&self, copy: StateCopy) -> Option<Height> {
         let (reply, answer) = oneshot::channel();
         let copy = Box::new(copy);
@@ -594,18 +658,23 @@ impl Engine {
         answer.blocking_recv().ok()?
     }
 
-    /// Builds the state that no peer gave, from the genesis document at a path and the block log. Blocks the thread, perhaps for
-    /// minutes; it must not be one of a runtime's own.
-    pub fn build_state(&self, genesis: PathBuf) {
+    /// Builds the state from the genesis file and the block log, for when no peer has provided one.
+    /// This blocks the calling thread, perhaps for minutes, so it must not be called from async
+    /// code.
+    pub fn build_state(&self, genesis_path: PathBuf) {
         let (reply, answer) = oneshot::channel();
-        let job = Job::BuildState { genesis, reply };
-        // Nobody answers when the engine is shutting down.
+        let job = Job::BuildState {
+            genesis: genesis_path,
+            reply,
+        };
+
+        // The worker does not answer if the engine is shutting down.
         if self.jobs.blocking_send(job).is_ok() && answer.blocking_recv().is_err() {
             tracing::debug!("the engine has stopped");
         }
     }
 
-    /// Returns whose votes arrive at this node.
+    /// Returns when the votes of each validator last arrived at this node.
     pub fn arrivals(&self) -> Arrivals {
         let facts = self.book.lock();
         facts.arrivals.clone()
@@ -616,14 +685,18 @@ impl Engine {
         self.status.clone()
     }
 
-    /// Subscribes to the highest height at which consensus found others ahead. Unlike the status, which changes several
-    /// times in each height, it wakes nobody on a node that keeps up.
+    /// Subscribes to the highest height that other nodes were seen deciding while this node was
+    /// behind. Unlike the status, which changes several times per height, this value does not wake
+    /// its subscribers while the node is caught up.
     pub fn behind(&self) -> watch::Receiver<Height> {
         self.behind.clone()
     }
 }
 
-fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> Result<(), EngineError> {
+fn spawn_thread(
+    name: &'static str,
+    body: impl FnOnce() + Send + 'static,
+) -> Result<(), EngineError> {
     std::thread::Builder::new()
         .name(name.to_owned())
         .spawn(body)
@@ -631,23 +704,28 @@ fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> Result<(),
         .map_err(|source| EngineError::Thread { name, source })
 }
 
-/// Returns the monotonic time since `start`, the clock of consensus.
+/// Returns the monotonic time since `start`. Consensus uses the time since the runner's start as
+/// its clock.
 fn since(start: Instant) -> Duration {
     start.elapsed()
 }
 
-/// Returns the height at which consensus continues: above the head.
+/// Returns what consensus needs to start the height above the chain's head.
 fn next_start(chain: &Chain) -> HeightStart {
     let head = chain.head();
     let params = chain.params_above(&head);
+
+    // The base fee is fixed if its upper bound equals its floor.
     let is_fee_fixed = params.clamp_base_fee(u64::MAX) == params.base_fee_floor;
+    let limits = axolotl_consensus::HeightLimits {
+        min_block_interval_ms: params.min_block_interval_ms,
+        empty_block_interval_ms: params.empty_block_interval_ms,
+        max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
+        fixed_fee_gas_limit: is_fee_fixed.then_some(params.gas_limit),
+    };
+
     HeightStart {
-        limits: Some(axolotl_consensus::HeightLimits {
-            min_block_interval_ms: params.min_block_interval_ms,
-            empty_block_interval_ms: params.empty_block_interval_ms,
-            max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
-            fixed_fee_gas_limit: is_fee_fixed.then_some(params.gas_limit),
-        }),
+        limits: Some(limits),
         height: head.height().next(),
         validators: Arc::clone(&head.validators),
         last_builder: head.last_builder,

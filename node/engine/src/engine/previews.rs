@@ -1,7 +1,11 @@
-//! Previews: the leader sends the transactions of a block before it computes the roots, and the others execute them meanwhile.
+//! Previews, which let validators execute a block while the leader is still computing its roots.
 //!
-//! A preview is no message of consensus. It is unsigned, never relayed, and only fills the worker's cache of executed blocks: a vote
-//! still needs a signed proposal with the same bytes. See docs/decisions/0040-large-states.md.
+//! A *preview* is a block with all its transactions, but without roots. A *key* is an entry of a
+//! trie that the block changes, so the number of keys determines how long the roots take.
+//!
+//! A preview is not a consensus message. It is unsigned and never relayed, and only fills the
+//! worker's cache of executed blocks. A vote still needs a signed proposal with the same bytes. See
+//! docs/decisions/0040-large-states.md.
 
 #[cfg(test)]
 mod tests;
@@ -15,65 +19,80 @@ use bytes::Bytes;
 
 use super::worker::{Control, Job};
 
-/// First byte of a preview; the encoded block follows. Earlier releases ignore it as a message of a newer version.
+/// The first byte of a preview's message, which the encoded block follows. Earlier releases ignore
+/// this tag, as a message of a newer one.
 const TAG: u8 = 15;
-/// Fewest keys for which a preview is sent: their roots take a millisecond or more.
+/// No preview is sent for a block with fewer keys. The roots for this many keys take a millisecond
+/// or more.
 const MIN_KEYS: usize = 256;
-/// Most bytes that are sent for each key, to all peers together: at 1 Gbit/s they take less time than its part of the roots.
+/// Limit on the bytes that are sent per key, to all peers together. At 1 Gbit/s, sending this many
+/// bytes takes less time than one key adds to the roots.
 const MAX_BYTES_PER_KEY: usize = 512;
 
-/// Returns the message for a preview with so many keys in its roots, if sending it to so many peers saves time.
-pub(super) fn message_for(preview: &Block, keys: usize, peers: usize) -> Option<Vec<u8>> {
-    let bytes: usize = preview.raw_transactions().map(<[u8]>::len).sum();
-    let pays = peers > 0 && keys >= MIN_KEYS && bytes * peers <= keys * MAX_BYTES_PER_KEY;
-    pays.then(|| [&[TAG][..], &preview.encode()].concat())
+/// Encodes the message for a preview, if sending it to `peer_count` peers saves time.
+pub(super) fn message_for(preview: &Block, key_count: usize, peer_count: usize) -> Option<Vec<u8>> {
+    let transaction_bytes: usize = preview.raw_transactions().map(<[u8]>::len).sum();
+    let saves_time = peer_count > 0
+        && key_count >= MIN_KEYS
+        && transaction_bytes * peer_count <= key_count * MAX_BYTES_PER_KEY;
+    saves_time.then(|| [&[TAG][..], &preview.encode()].concat())
 }
 
-/// Returns the encoded block of a message that is a preview.
+/// Returns the encoded block in a message, or `None` if the message is not a preview.
 pub(super) fn block_of(message: &[u8]) -> Option<&[u8]> {
     message.strip_prefix(&[TAG])
 }
 
-/// Returns what follows the header in an encoded block.
+/// Returns what follows the header in an encoded block. A preview and its finished block differ
+/// only in the header.
 fn body_of(mut block: &[u8]) -> Option<&[u8]> {
-    let mut parts = Header::decode_bytes(&mut block, true).ok()?;
-    Header::decode_bytes(&mut parts, true).ok()?;
-    Some(parts)
+    // A block is an RLP list whose first item, the block's header, is a list too.
+    let mut items = Header::decode_bytes(&mut block, true).ok()?;
+    let _block_header = Header::decode_bytes(&mut items, true).ok()?;
+    Some(items)
 }
 
-/// Decides which previews are executed, and for how long.
+/// Decides which previews are executed, and when their execution is cancelled.
 #[derive(Debug, Default)]
 pub(super) struct Previews {
-    /// Height of the last one, or of the last proposal if that is higher: a preview after it would only delay the commit.
+    /// The highest height for which a preview was admitted or a proposal was checked. A further
+    /// preview for that height would only delay the commit.
     height: Height,
-    /// The last one, unless it was cancelled.
+    /// The last admitted preview and the control of its execution, unless it was cancelled.
     started: Option<(Bytes, Arc<Control>)>,
 }
 
 impl Previews {
-    /// Admits one preview per height, from the leader. It may be of the next height, if the leader committed a block first.
+    /// Admits at most one preview per height, and only from the leader. Returns the preview's
+    /// height, its encoded block, and the control for its execution.
     pub(super) fn admit(
         &mut self,
         (from, preview): (PublicKey, &[u8]),
-        (leader, deciding): (PublicKey, Height),
+        (leader, current_height): (PublicKey, Height),
     ) -> Option<(Height, Bytes, Arc<Control>)> {
         if from != leader {
             return None;
         }
+
+        // The leader is one height ahead if it has committed the current block before this node.
         let height = Height(peek_header(preview).ok()?.number);
-        if height <= self.height || !(deciding..=deciding.next()).contains(&height) {
+        let is_current_or_next = (current_height..=current_height.next()).contains(&height);
+        if height <= self.height || !is_current_or_next {
             return None;
         }
+
         self.cancel();
-        let (bytes, control) = (Bytes::copy_from_slice(preview), Arc::<Control>::default());
+        let bytes = Bytes::copy_from_slice(preview);
+        let control = Arc::<Control>::default();
         self.height = height;
         self.started = Some((bytes.clone(), Arc::clone(&control)));
         Some((height, bytes, control))
     }
 
-    /// Cancels the preview before a job that would wait behind it for nothing.
+    /// Cancels the running preview, unless `job` checks or commits a block with the same body. Any
+    /// other job would wait behind the preview without using its result.
     pub(super) fn yield_to(&mut self, job: &Job) {
-        let awaited = match job {
+        let job_body = match job {
             Job::Preview { .. } => return,
             Job::Check { height, bytes, .. } => {
                 self.height = self.height.max(*height);
@@ -82,7 +101,9 @@ impl Previews {
             Job::Commit { bytes, .. } => body_of(bytes),
             _ => None,
         };
-        if self.started.as_ref().and_then(|(bytes, _)| body_of(bytes)) != awaited {
+
+        let preview_body = self.started.as_ref().and_then(|(bytes, _)| body_of(bytes));
+        if preview_body != job_body {
             self.cancel();
         }
     }

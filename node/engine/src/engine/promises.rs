@@ -1,36 +1,36 @@
-//! The promises of a node to registries, durable before an answer is sent.
+//! Stores this node's promises: which registry it obeys, and the ballot below which it refuses to
+//! take part in a recovery. A promise is durable before the node answers the registry.
 
 use axolotl_common::{legacy, recovery::Promises};
 use axolotl_storage::{DataDir, data_dir::DataDirError};
 
-/// Name of the small record in the data directory.
+/// Name of the file in the data directory that holds the promises.
 const RECORD: &str = "promises";
 
-/// The promises cannot be read or written: fatal.
+/// Why the promises cannot be read or written. This ends the process.
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
     /// The data directory failed.
     #[error("cannot persist this node's promises: {0}")]
     Data(#[from] DataDirError),
-    /// The record does not decode.
+    /// The stored promises cannot be decoded.
     #[error("cannot persist this node's promises: {0}")]
     Undecodable(#[from] std::io::Error),
 }
 
-/// The promises of a data directory.
+/// The promises that the data directory holds, with a copy in memory.
 #[derive(Debug)]
 pub(super) struct Kept {
     promises: Promises,
 }
 
 impl Kept {
-    /// Reads the promises.
+    /// Reads the promises. A data directory without the file has made none.
     ///
     /// # Errors
-    /// When the promises cannot be read, and are therefore unknown.
-    pub(super) fn open(data: &DataDir) -> Result<Self, PromiseError> {
-        let bytes = data.record(RECORD)?;
-        let promises = match bytes {
+    /// If the file cannot be read. Treating it as empty could make the node break a promise.
+    pub(super) fn open(data_dir: &DataDir) -> Result<Self, PromiseError> {
+        let promises = match data_dir.record(RECORD)? {
             Some(bytes) => legacy::decode_promises(&bytes)?,
             None => Promises::default(),
         };
@@ -42,14 +42,20 @@ impl Kept {
         self.promises
     }
 
-    /// Replaces the promises; durable when this returns.
+    /// Replaces the promises. They are durable when this returns.
     ///
     /// # Errors
-    /// See [`PromiseError`].
-    pub(super) fn keep(&mut self, data: &DataDir, promises: Promises) -> Result<(), PromiseError> {
+    /// If the data directory cannot be written.
+    pub(super) fn keep(
+        &mut self,
+        data_dir: &DataDir,
+        promises: Promises,
+    ) -> Result<(), PromiseError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
-        data.write_record(RECORD, &bytes)?;
-        data.note_commitments()?;
+        data_dir.write_record(RECORD, &bytes)?;
+        // Note that the file exists, so that a later start can detect its loss.
+        data_dir.note_commitments()?;
+
         self.promises = promises;
         Ok(())
     }
@@ -69,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn promises_outlive_the_process() {
+    fn promises_survive_a_restart_and_an_undecodable_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let start = start(1, 1);
         let attempt = 4;

@@ -1,16 +1,16 @@
-//! Gossip of epoch records.
+//! The gossip message that carries an epoch record.
 //!
-//! A gossip message is the borsh form of a copy number and the EIP-7685 request as a block carries
-//! it. The copy number makes it possible to send the same record again: gossip relays equal bytes
-//! only once.
+//! A message is the Borsh encoding of a copy number and of the record, in the form of the EIP-7685
+//! request that a block would carry. Gossip relays the same bytes only once, so a node that repeats
+//! a record changes the copy number.
 
 use axolotl_common::SignedRecord;
 use axolotl_ledger::block::{PARAMS_REQUEST_TYPE, decode_record, encode_record};
 use axolotl_network::limits::MAX_RECORD_BYTES;
 
-/// Types of requests with records of newer releases; other types are garbage. An owned chain's records all share the first of
-/// these types, whatever their kind.
-const NEWER_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST_TYPE + 1..=0xaf;
+/// The request types that are reserved for the records of newer releases. Any other unknown type is
+/// garbage. On a chain with owners, records of every kind use the first of these types.
+const NEWER_RELEASE_REQUEST_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST_TYPE + 1..=0xaf;
 
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
 struct RecordMessage {
@@ -27,18 +27,22 @@ pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
     borsh::to_vec(&message).expect("writing to a Vec does not fail")
 }
 
-/// Returns the record in a gossip message; `None` when the bytes are none.
+/// Returns the record in a gossip message, or `None` if the bytes hold no record that this release
+/// can decode.
 pub fn decode_message(bytes: &[u8]) -> Option<SignedRecord> {
     let message: RecordMessage = borsh::from_slice(bytes).ok()?;
-    let request = Some(message.request).filter(|request| request.len() <= MAX_RECORD_BYTES)?;
-    decode_record(&request)
+    if message.request.len() > MAX_RECORD_BYTES {
+        return None;
+    }
+    decode_record(&message.request)
 }
 
-/// Whether a gossip message carries a record of a newer release: its sender is at no fault.
+/// Returns whether a gossip message carries a record of a newer release. The sender of such a
+/// message is not at fault, although this release cannot decode the record.
 pub fn is_of_newer_release(bytes: &[u8]) -> bool {
     let message: Option<RecordMessage> = borsh::from_slice(bytes).ok();
-    let kind = message.and_then(|message| message.request.first().copied());
-    kind.is_some_and(|kind| NEWER_TYPES.contains(&kind))
+    let request_type = message.and_then(|message| message.request.first().copied());
+    request_type.is_some_and(|request_type| NEWER_RELEASE_REQUEST_TYPES.contains(&request_type))
 }
 
 #[cfg(test)]
@@ -47,7 +51,7 @@ mod tests {
     use crate::test_chain::{authority, spec};
 
     #[test]
-    fn a_message_carries_a_record_and_garbage_none() {
+    fn a_record_round_trips_and_malformed_or_newer_messages_do_not_decode() {
         let (spec, _) = spec(1_000);
         let record = spec
             .genesis

@@ -1,4 +1,11 @@
-//! Performs the effects of the validator, and turns events into inputs.
+//! The runner: the event loop that turns events into inputs of the validator, and performs the
+//! resulting effects.
+//!
+//! At startup the runner first *regains* any blocks that the disk has lost, and then replays the
+//! consensus log. After that it handles the worker's outputs, timers, the inbox and the txpool.
+//!
+//! *Work* is anything that warrants a block, such as an executable transaction or an epoch record.
+//! A *turn* is a list of effects that share one sync of the consensus log.
 
 mod agent;
 mod effects;
@@ -52,19 +59,20 @@ use super::{
     worker::{CheckLimit, Control, Done, Job},
 };
 
-/// A timer far enough away to stand for "none".
-const IDLE: Duration = Duration::from_secs(3_600);
-/// Most arrivals that are handled in one turn. The signatures of so many votes are checked in two milliseconds, for
-/// which the effects of the first one wait.
-const MAX_ARRIVALS_PER_TURN: usize = 32;
+/// A delay long enough to stand for "no timer is set".
+const FAR_FUTURE: Duration = Duration::from_secs(3_600);
+/// Limit on the inbox messages that are handled together. The effects of the first message wait for
+/// the last one, and checking the signatures of this many votes takes two milliseconds.
+const MAX_INBOUND_BATCH: usize = 32;
 
-/// Consensus learns the round trips to peers this often, as the network pings them.
+/// How often consensus gets the round-trip times to peers. The network pings them equally often.
 const ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node that gets no lost block for this long reports itself unfit, so that it holds up no replacement and no recovery.
+/// A node that regains none of its lost blocks for this long reports itself unfit, so that no
+/// replacement or recovery waits for it.
 const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The engine's loop and all it owns.
+/// The state of the engine's event loop.
 pub(super) struct Runner {
     validator: Validator,
     witnesses: PendingFrontierProofs,
@@ -76,46 +84,51 @@ pub(super) struct Runner {
     txpool: TxPool,
     jobs: mpsc::Sender<Job>,
     timers: Timers,
+    /// The origin of the clock that consensus uses.
     start: Instant,
     key: PublicKey,
+    /// The value of the last [`Input::HasWork`].
     work: bool,
+    /// The value of the last [`Input::HasOnlyHeavyWork`].
     only_heavy: bool,
     commits: CommitMeter,
-    /// The build and the check under way, to cancel them by.
+    /// The height and round of the last requested build, and the control that cancels it.
     build: Option<((Height, Round), Arc<Control>)>,
+    /// The block of the last requested check, and the control that cancels it.
     check: Option<(Hash, Arc<Control>)>,
-    /// The same for the copy of the leader's heavy block.
+    /// The control that cancels this node's own build of the leader's heavy block.
     heavy: Option<Arc<Control>>,
     heavy_notices: HeavyNotices,
     previews: Previews,
-    /// When consensus last learned the round trips to peers.
+    /// When consensus last got the round-trip times to peers.
     measured: Option<Instant>,
-    /// Why this volume must not vote, whatever the epoch.
+    /// Why this volume must not vote in any epoch.
     unfit: Option<Unfitness>,
     data: Arc<DataDir>,
-    /// The promises to registries.
+    /// This node's promises to registries.
     promises: Kept,
-    /// Generation of the authority that this node obeys.
+    /// The generation of the authority that this node obeys.
     mandate: watch::Receiver<Mandate>,
-    /// Long tasks of the agent: one at a time, and those that exceeded their time.
+    /// The agent's long tasks: at most one that is current, and any that have exceeded their time.
     tasks: JoinSet<AgentEvent>,
-    /// Callers that wait for the agent.
+    /// The callers that wait for an answer from the agent.
     waiting: BTreeMap<ReplyTicket, Waiting>,
-    /// Tickets given out.
+    /// The number of reply tickets issued so far.
     tickets: u64,
-    /// Kept while this node is about to stop and still leads.
+    /// Held while this node is about to stop and is still the leader. Dropping the sender lets the
+    /// shutdown continue.
     leaving: Option<oneshot::Sender<()>>,
     book: StatusBook,
     status: watch::Sender<EngineStatus>,
-    /// The highest height at which others were seen ahead.
+    /// The highest height that other nodes were seen deciding while this node was behind.
     pub(super) behind: watch::Sender<Height>,
 }
 
-/// Messages of consensus whose effects are performed together.
+/// The results of consecutive consensus messages, collected so that they share one sync of the log.
 #[derive(Default)]
 struct Turn {
     effects: Vec<Effect>,
-    /// Authors of the votes among them.
+    /// The authors of the votes among those messages.
     voters: Vec<PublicKey>,
 }
 
@@ -125,34 +138,40 @@ impl Runner {
         jobs: mpsc::Sender<Job>,
     ) -> Result<(Self, watch::Receiver<EngineStatus>), EngineError> {
         let spec = Arc::clone(parts.chain.spec());
-        let axolotl = spec.genesis.axolotl();
-        let (identity, key) = (parts.key.clone(), parts.key.public());
+        let timing = &spec.genesis.axolotl().timing;
+        let identity = parts.key.clone();
+        let key = parts.key.public();
         let promises = Kept::open(&parts.data)?;
-        // The key of no member: the driver follows the chain and signs nothing.
+
+        // An unfit node gives the driver a random key. That key is in no validator set, so the
+        // driver follows the chain and signs nothing.
         let signing_key = if parts.previous.unfit.is_some() {
             KeyPair::generate()
         } else {
             parts.key
         };
-        let agent = AgentConfig {
+        let agent_config = AgentConfig {
             identity,
             seat_rules: SeatRules::from(&spec.genesis),
             planned_record_in: axolotl_ledger::read_planned,
         };
-        // Half the interval at which validators repeat their messages: each repetition goes on.
-        let relays = RelayLimiter::new(Duration::from_millis(axolotl.timing.rebroadcast_ms / 2));
-        let config = ConsensusConfig {
+        let consensus_config = ConsensusConfig {
             chain: spec.chain,
             key: signing_key,
             volume: parts.volume,
-            timing: axolotl.timing.clone(),
+            timing: timing.clone(),
             leader_terms: LeaderTerms::from(&spec.genesis),
             max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
             incarnation: parts.incarnation,
-            read_summary: summary,
+            read_summary: read_block_summary,
         };
+
+        // Use half the interval at which validators repeat their messages, so that the limiter
+        // drops no honest repetition.
+        let relay_limiter = RelayLimiter::new(Duration::from_millis(timing.rebroadcast_ms / 2));
+
         let next = next_start(&parts.chain);
-        let (status, watched) = watch::channel(EngineStatus {
+        let (status, status_receiver) = watch::channel(EngineStatus {
             height: next.height,
             round: Round(0),
             epoch: next.validators.epoch(),
@@ -174,10 +193,11 @@ impl Runner {
             work_since: None,
             last_decided: None,
         });
+
         let runner = Self {
-            validator: Validator::new(config, agent),
+            validator: Validator::new(consensus_config, agent_config),
             witnesses: PendingFrontierProofs::default(),
-            relays,
+            relays: relay_limiter,
             deferred: DeferredRelays::default(),
             log: parts.log,
             network: parts.network,
@@ -208,260 +228,342 @@ impl Runner {
             status,
             behind: watch::Sender::new(Height(0)),
         };
-        Ok((runner, watched))
+        Ok((runner, status_receiver))
     }
 
-    /// Replays the log, then works until shutdown.
+    /// Regains lost blocks, replays the consensus log, and then handles events until `shutdown`.
     pub(super) async fn run(
         mut self,
-        previous: PreviousRun,
-        mut inbound: mpsc::Receiver<Inbound>,
+        previous_run: PreviousRun,
+        mut inbox: mpsc::Receiver<Inbound>,
         mut introductions: mpsc::Receiver<Introduction>,
-        mut answers: mpsc::Receiver<Done>,
+        mut worker_outputs: mpsc::Receiver<Done>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        self.take_proofs(previous.proofs.clone())?;
-        let regained = self.regain(&previous, &mut introductions, &mut answers, &shutdown);
-        if regained.await?.is_break() {
+        self.store_frontier_proofs(previous_run.proofs.clone())?;
+        let startup = self
+            .regain(
+                &previous_run,
+                &mut introductions,
+                &mut worker_outputs,
+                &shutdown,
+            )
+            .await?;
+        if startup.is_break() {
             return Ok(());
         }
-        self.replay(previous).await?;
-        let changed = self.txpool.changed();
+        self.replay(previous_run).await?;
+
+        let txpool_changed = self.txpool.changed();
         self.check_work().await?;
+
         loop {
-            let wake = self.timers.next().unwrap_or(since(self.start) + IDLE);
-            let wake = wake.min(self.validator.wakes_at());
-            let wake = tokio::time::Instant::from_std(self.start + wake);
+            let next_timer = self.timers.next().unwrap_or(since(self.start) + FAR_FUTURE);
+            let next_deadline = next_timer.min(self.validator.wakes_at());
+            let wake_at = tokio::time::Instant::from_std(self.start + next_deadline);
+
+            // The arms are polled in order, so a flood of messages cannot starve the worker's
+            // outputs or the timers.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                Some(done) = answers.recv() => self.on_done(done).await?,
-                Some(ended) = self.tasks.join_next() => match ended {
-                    Ok(notice) => self.on_task(notice).await?,
+                Some(output) = worker_outputs.recv() => self.on_done(output).await?,
+                Some(joined) = self.tasks.join_next() => match joined {
+                    Ok(event) => self.on_task(event).await?,
                     Err(error) => return Err(error.into()),
                 },
-                () = tokio::time::sleep_until(wake) => self.on_timers().await?,
+                () = tokio::time::sleep_until(wake_at) => self.on_timers().await?,
                 Some(Introduction { starts, take_over, reply }) = introductions.recv() => {
                     self.on_directive(Directive::Meet { starts, take_over }, reply).await?;
                 }
-                Some(first) = inbound.recv() => {
-                    let behind = iter::from_fn(|| inbound.try_recv().ok());
-                    let arrived = iter::once(first).chain(behind);
-                    let arrived = arrived.take(MAX_ARRIVALS_PER_TURN).collect();
-                    self.on_arrivals(arrived).await?;
+                Some(first) = inbox.recv() => {
+                    let already_queued = iter::from_fn(|| inbox.try_recv().ok());
+                    let batch = iter::once(first)
+                        .chain(already_queued)
+                        .take(MAX_INBOUND_BATCH)
+                        .collect();
+                    self.on_arrivals(batch).await?;
                 }
-                // Under load each transaction changes the pool: that there is more work is no news.
-                () = changed.notified(), if !self.work || self.only_heavy => self.check_work().await?,
+                // Under load, every transaction changes the txpool. Ignore those changes while
+                // consensus already knows that there is work for an ordinary block.
+                () = txpool_changed.notified(), if !self.work || self.only_heavy => {
+                    self.check_work().await?;
+                }
             }
         }
+
         Ok(self.log.sync()?)
     }
 
-    /// Feeds the log to consensus.
-    async fn replay(&mut self, previous: PreviousRun) -> Result<(), EngineError> {
-        let (start, own) = (
-            next_start(&self.chain),
-            self.witnesses.votes_and_seal_of(&self.key),
-        );
-        for input in self
-            .verified_proofs()
-            .into_iter()
-            .chain([Input::HeldAsOldCopy(previous.is_held)])
-        {
-            // Before its first height the validator only takes note, and has no effects.
+    /// Starts consensus at the height above the head, by replaying the consensus log.
+    async fn replay(&mut self, previous_run: PreviousRun) -> Result<(), EngineError> {
+        let height_start = next_start(&self.chain);
+        // Read this node's signatures from the proofs first, because verifying removes the proofs.
+        let own_votes_and_seal = self.witnesses.votes_and_seal_of(&self.key);
+
+        // Before its first height, the validator only records these inputs and returns no effects.
+        let verified_proofs = self.take_verified_proofs();
+        let hold = Input::HeldAsOldCopy(previous_run.is_held);
+        for input in verified_proofs.into_iter().chain([hold]) {
             self.validator.step(since(self.start), input);
         }
+
         if self.unfit.is_none() {
-            let amnesia = previous.decide(&self.chain).amnesia;
-            if amnesia != previous.evidence.stored_amnesia {
-                remember(&self.data, amnesia)?;
-            }
-            if let Some(lost) = amnesia.votes {
-                tracing::error!(height = %lost.up_to.1, evidence = ?lost.sign, "the consensus log is damaged, or an old copy; not voting until the other validators show that it is safe");
-            }
-            self.validator.restore_amnesia(amnesia);
+            self.restore_amnesia(&previous_run)?;
         }
-        let mut records = previous.evidence.log_records;
+
+        // The log of an unfit node may be incomplete, so keep only its votes and seals. The other
+        // records would restore no vote.
+        let mut records = previous_run.evidence.log_records;
         if self.unfit.is_some() {
-            // The rest may be incomplete, and restores no vote.
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
         }
-        let replayed = records.len();
-        let effects = self.validator.replay(since(self.start), start, records);
+        let record_count = records.len();
+        let effects = self
+            .validator
+            .replay(since(self.start), height_start, records);
         self.perform(effects).await?;
-        self.inputs(own).await?;
-        self.tell_begin();
+
+        // Only after the replay can the validator see whether its log lacks these signatures.
+        self.feed_all(own_votes_and_seal).await?;
+
+        self.publish_new_height();
         self.note_seals();
         let sealed = self.validator.driver().sealed_epoch();
-        self.status
-            .send_modify(|status| (status.sealed, status.regains) = (sealed, None));
+        self.status.send_modify(|status| {
+            status.sealed = sealed;
+            status.regains = None;
+        });
         self.facts(|facts| facts.sealed = sealed);
-        tracing::info!(height = %self.height(), records = replayed, ?sealed, "consensus started");
+        tracing::info!(
+            height = %self.height(),
+            records = record_count,
+            ?sealed,
+            "consensus started"
+        );
         Ok(())
     }
 
-    /// Waits until the chain has a state, and every block that its logs prove it once had. Breaks if the engine is to stop.
+    /// Determines what the consensus log has lost, stores that durably if it is new, and passes it
+    /// to the validator.
+    fn restore_amnesia(&mut self, previous_run: &PreviousRun) -> Result<(), EngineError> {
+        let amnesia = previous_run.decide(&self.chain).amnesia;
+        if amnesia != previous_run.evidence.stored_amnesia {
+            remember(&self.data, amnesia)?;
+        }
+
+        if let Some(lost_votes) = amnesia.votes {
+            let (_, height) = lost_votes.up_to;
+            tracing::error!(
+                %height,
+                evidence = ?lost_votes.sign,
+                "the consensus log is damaged, or an old copy; not voting until the other validators show that it is safe"
+            );
+        }
+
+        self.validator.restore_amnesia(amnesia);
+        Ok(())
+    }
+
+    /// Waits until the chain has a state, and every block that the logs prove it once had. Returns
+    /// `Break` if the engine must stop instead.
+    ///
+    /// Consensus remembers its votes for one height only. If it started below a lost block, it
+    /// could contradict the votes that this node signed there.
     async fn regain(
         &mut self,
-        previous: &PreviousRun,
+        previous_run: &PreviousRun,
         introductions: &mut mpsc::Receiver<Introduction>,
-        answers: &mut mpsc::Receiver<Done>,
+        worker_outputs: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
-        let (mut ordered, mut is_reported) = (StartupAction::AwaitSync, false);
-        let mut damaged = self.chain.repairs().damaged();
-        let mut overdue = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
+        let mut last_action = StartupAction::AwaitSync;
+        let mut has_reported_damage = false;
+        let mut damaged_blocks = self.chain.repairs().damaged();
+        let mut progress_timeout = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
+
         loop {
             if !self.chain.lacks_state() {
-                let (head, startup) = (self.chain.head().height(), previous.decide(&self.chain));
-                match startup.action {
-                    StartupAction::StartConsensus => return Ok(ControlFlow::Continue(())),
-                    ref step if *step == ordered => {}
-                    step => {
-                        ordered = step.clone();
-                        self.order(step).await?;
-                    }
+                let head = self.chain.head().height();
+                let decision = previous_run.decide(&self.chain);
+                if decision.action == StartupAction::StartConsensus {
+                    return Ok(ControlFlow::Continue(()));
                 }
-                let lost = startup.highest_block_ever_held;
+
+                // The decision stays the same until the worker has acted, so submit it only once.
+                if decision.action != last_action {
+                    last_action = decision.action.clone();
+                    self.submit_startup_action(decision.action).await?;
+                }
+
+                let highest_block = decision.highest_block_ever_held;
                 self.status
-                    .send_modify(|status| status.regains = Some(lost.max(head.next())));
-                if lost > head && !std::mem::replace(&mut is_reported, true) {
+                    .send_modify(|status| status.regains = Some(highest_block.max(head.next())));
+                if highest_block > head && !has_reported_damage {
+                    has_reported_damage = true;
                     self.chain.repairs().note_damage_found();
-                    tracing::warn!(%head, %lost, "blocks were damaged on disk; regaining them from the consensus log or from peers before voting");
+                    tracing::warn!(
+                        %head,
+                        lost = %highest_block,
+                        "blocks were damaged on disk; regaining them from the consensus log or from peers before voting"
+                    );
                 }
             }
+
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(ControlFlow::Break(())),
                 Some(introduction) = introductions.recv() => self.meet_before_replay(introduction)?,
-                _ = damaged.changed() => {}
-                done = answers.recv() => match done {
+                _ = damaged_blocks.changed() => {}
+                output = worker_outputs.recv() => match output {
                     Some(Done::Fatal(error)) => return Err(error),
-                    Some(Done::Conflict(why)) => return Err(self.conflict(why)),
-                    Some(_) => overdue.set(tokio::time::sleep(REGAIN_TIMEOUT)),
+                    Some(Done::Conflict(conflict)) => return Err(self.conflict(conflict)),
+                    Some(_) => progress_timeout.set(tokio::time::sleep(REGAIN_TIMEOUT)),
                     None => return Ok(ControlFlow::Break(())),
                 },
-                () = &mut overdue, if !self.chain.lacks_state() => {
-                    overdue.set(tokio::time::sleep(IDLE));
-                    let lost = Unfitness::LostBlock(Height(self.chain.head().height().0 + u64::from(!self.chain.repairs().has_lost_head())));
-                    self.status.send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost)));
-                    self.facts(|facts| facts.unfit = true);
+                () = &mut progress_timeout, if !self.chain.lacks_state() => {
+                    progress_timeout.set(tokio::time::sleep(FAR_FUTURE));
+                    self.report_unfit_for_lost_block();
                 }
             }
         }
     }
 
-    /// Has the worker take a step towards the lost blocks. It reports the new head, so nobody waits for its reply.
-    async fn order(&mut self, step: StartupAction) -> Result<(), EngineError> {
-        match step {
-            StartupAction::StoreBlock { proof, bytes } => {
-                let blocks = vec![SyncBlock {
+    /// Reports this node as unfit, because it has failed to regain a lost block.
+    fn report_unfit_for_lost_block(&self) {
+        let head = self.chain.head().height();
+        let lost_height = if self.chain.repairs().has_lost_head() {
+            head
+        } else {
+            head.next()
+        };
+
+        let lost_block = Unfitness::LostBlock(lost_height);
+        self.status
+            .send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost_block)));
+        self.facts(|facts| facts.unfit = true);
+    }
+
+    /// Asks the worker to restore a lost block or epoch record. The job's reply is discarded,
+    /// because the worker also reports the new head as an output.
+    async fn submit_startup_action(&mut self, action: StartupAction) -> Result<(), EngineError> {
+        let job = match action {
+            StartupAction::StoreBlock { proof, bytes } => Job::Apply {
+                blocks: vec![SyncBlock {
                     records: Vec::new(),
                     block: bytes.into(),
                     proof,
-                }];
-                self.job(Job::Apply {
-                    blocks,
-                    reply: oneshot::channel().0,
-                })
-                .await
-            }
-            StartupAction::ActivateRecord(record) => {
-                self.job(Job::Activate {
-                    record: record.into(),
-                    block: None,
-                    reply: oneshot::channel().0,
-                })
-                .await
-            }
-            StartupAction::StartConsensus | StartupAction::AwaitSync => Ok(()),
-        }
+                }],
+                reply: oneshot::channel().0,
+            },
+            StartupAction::ActivateRecord(record) => Job::Activate {
+                record: record.into(),
+                block: None,
+                reply: oneshot::channel().0,
+            },
+            StartupAction::StartConsensus | StartupAction::AwaitSync => return Ok(()),
+        };
+        self.job(job).await
     }
 
-    /// Keeps the registry's proofs until they can be verified, and fails if one shows a fork.
-    fn take_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
-        // A node that has recorded its conflict stays up, so that the status shows it.
-        if !matches!(self.unfit, Some(Unfitness::Conflict { .. })) {
-            proofs
-                .certificates
-                .iter()
-                .try_for_each(|one| self.check_certified(one))?;
+    /// Stores the registry's proofs until they can be verified. Fails if one of them shows a fork.
+    fn store_frontier_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
+        // Skip the check if a conflict is already recorded. The node would otherwise exit at every
+        // start, and its status could never show the conflict.
+        let has_recorded_conflict = matches!(self.unfit, Some(Unfitness::Conflict { .. }));
+        if !has_recorded_conflict {
+            for certificate in &proofs.certificates {
+                self.check_for_fork(certificate)?;
+            }
         }
+
         self.witnesses = PendingFrontierProofs::new(proofs);
         Ok(())
     }
 
-    fn verified_proofs(&mut self) -> Vec<Input> {
-        match self.witnesses.is_empty() {
-            true => Vec::new(),
-            false => self
-                .chain
-                .recovery()
-                .with_view(|view| self.witnesses.take_verified(view)),
+    /// Removes the stored proofs that can now be verified, and returns an input for each valid one.
+    fn take_verified_proofs(&mut self) -> Vec<Input> {
+        if self.witnesses.is_empty() {
+            return Vec::new();
         }
+        self.chain
+            .recovery()
+            .with_view(|view| self.witnesses.take_verified(view))
     }
 
-    async fn inputs(&mut self, inputs: Vec<Input>) -> Result<(), EngineError> {
+    /// Fails if `certificate` proves that the current validators have finalised another block than
+    /// the one that this node holds at its height. Signatures of former validators prove nothing.
+    fn check_for_fork(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
+        let CommitCertificate { height, block, .. } = *certificate;
+
+        // Ignore read errors. A damaged block proves no fork, and if the store itself is failing,
+        // other code ends the process.
+        let stored_block = self.chain.block(height).ok().flatten();
+        let stored_certificate = stored_block
+            .as_ref()
+            .and_then(|stored| stored.proof.as_ref()?.certificate());
+        let contradicts_chain = stored_certificate.is_some_and(|stored| {
+            Frontier::from(certificate).compare(&stored.into()) == FrontierGap::Fork
+        });
+        if !contradicts_chain {
+            return Ok(());
+        }
+
+        let is_signed_by_current_validators = certificate
+            .verify(&self.chain.spec().chain, &self.chain.head().validators)
+            .is_ok();
+        if is_signed_by_current_validators {
+            return Err(self.conflict(ChainConflict::Certified { block, height }));
+        }
+        Ok(())
+    }
+
+    /// Returns the height that consensus is deciding, or 0 before the replay.
+    fn height(&self) -> Height {
+        self.validator.driver().height().unwrap_or_default()
+    }
+
+    /// Feeds one input to the validator, and performs its effects.
+    async fn input(&mut self, input: Input) -> Result<(), EngineError> {
+        let effects = self.validator.step(since(self.start), input);
+        self.perform(effects).await
+    }
+
+    async fn feed_all(&mut self, inputs: Vec<Input>) -> Result<(), EngineError> {
         for input in inputs {
             self.input(input).await?;
         }
         Ok(())
     }
 
-    /// Fails if the validators in force have finalised two blocks at one height. Retired keys prove nothing.
-    fn check_certified(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
-        let CommitCertificate { height, block, .. } = *certificate;
-        // A damaged block proves nothing, and a failing store ends the process elsewhere.
-        let stored = self.chain.block(height).ok().flatten();
-        let own = stored
-            .as_ref()
-            .and_then(|stored| stored.proof.as_ref()?.certificate());
-
-        if own.is_some_and(|own| {
-            Frontier::from(certificate).compare(&own.into()) == FrontierGap::Fork
-        }) && certificate
-            .verify(&self.chain.spec().chain, &self.chain.head().validators)
-            .is_ok()
-        {
-            return Err(self.conflict(ChainConflict::Certified { block, height }));
-        }
-        Ok(())
-    }
-
-    fn height(&self) -> Height {
-        self.validator.driver().height().unwrap_or_default()
-    }
-
-    async fn input(&mut self, input: Input) -> Result<(), EngineError> {
-        let effects = self.validator.step(since(self.start), input);
-        self.perform(effects).await
-    }
-
-    async fn on_done(&mut self, done: Done) -> Result<(), EngineError> {
-        match done {
+    async fn on_done(&mut self, output: Done) -> Result<(), EngineError> {
+        match output {
             Done::Preview(message) => {
                 self.send_directly("preview", message);
                 Ok(())
             }
             Done::Heavy(block) => {
                 self.send_directly("heavy block", HeavyNotice::Block(block).encode());
-                let (height, builder) = (block.height, self.key);
-                self.input(Input::HeavyBlock { height, builder }).await
+                self.input(Input::HeavyBlock {
+                    height: block.height,
+                    builder: self.key,
+                })
+                .await
             }
             Done::Built {
                 height,
                 round,
                 block,
-                bytes,
-                transactions,
-                gas,
+                bytes: block_bytes,
+                transactions: transaction_count,
+                gas: gas_used,
             } => {
                 self.input(Input::BlockBuilt {
                     height,
                     round,
                     block,
-                    block_bytes: bytes,
-                    transaction_count: transactions,
-                    gas_used: gas,
+                    block_bytes,
+                    transaction_count,
+                    gas_used,
                 })
                 .await
             }
@@ -479,50 +581,81 @@ impl Runner {
                 })
                 .await
             }
-            Done::Head { head, decided } => self.on_head(&head, decided).await,
-            Done::Conflict(why) => Err(self.conflict(why)),
+            Done::Head {
+                head,
+                decided: is_decided_by_votes,
+            } => self.on_head_changed(&head, is_decided_by_votes).await,
+            Done::Conflict(conflict) => Err(self.conflict(conflict)),
             Done::Fatal(error) => Err(error),
         }
     }
 
-    async fn on_head(&mut self, head: &Head, decided: bool) -> Result<(), EngineError> {
+    /// Handles a new durable head, or a new epoch at the same head.
+    async fn on_head_changed(
+        &mut self,
+        head: &Head,
+        is_decided_by_votes: bool,
+    ) -> Result<(), EngineError> {
         tracing::debug!(
-            height = head.header.number, hash = %head.hash, transactions_gas = head.header.gas_used, decided, "block is final"
+            height = head.header.number,
+            hash = %head.hash,
+            transactions_gas = head.header.gas_used,
+            decided = is_decided_by_votes,
+            "block is final"
         );
-        // Update the pending work first, then start the next height: otherwise it would start for
-        // work that is done.
-        match self.validator.newest_pending_record() {
-            Some(_) => self.notice(AgentEvent::HeadChanged).await?,
-            None => self.check_work().await?,
+
+        // Update the pending work before starting the next height. Otherwise that height would
+        // start at once for work that the new block has already done. Notifying the agent updates
+        // the pending work too.
+        if self.validator.newest_pending_record().is_some() {
+            self.notice(AgentEvent::HeadChanged).await?;
+        } else {
+            self.check_work().await?;
         }
-        let governs = self.validator.driver().epoch() != Some(head.validators.epoch());
-        if head.height() >= self.height() || governs {
-            self.status.send_modify(|status| {
-                status.work_since = self.work.then(Instant::now);
-                if decided {
-                    status.last_decided = Some(Instant::now());
-                }
-            });
-            let backlog = self.txpool.stats().executable;
-            self.input(Input::Backlog(backlog)).await?;
-            // The start is read first: the worker may enter an epoch meanwhile, whose proofs must be verified before it begins.
-            let (start, proven) = (next_start(&self.chain), self.verified_proofs());
-            self.inputs(proven).await?;
-            self.input(Input::BeginHeight(start)).await?;
-            self.tell_begin();
-            self.review_lead();
-            self.follow_heavy().await?;
+
+        let is_height_decided = head.height() >= self.height();
+        let has_epoch_changed = self.validator.driver().epoch() != Some(head.validators.epoch());
+        if is_height_decided || has_epoch_changed {
+            self.start_next_height(is_decided_by_votes).await?;
         }
+
         if head.validators.contains(&self.key)
             && let Some(notice) = self.heavy_notices.due(since(self.start), &self.txpool)
         {
             self.send_directly("set aside", notice.encode());
         }
-        self.measure().await
+
+        self.feed_round_trips_if_due().await
     }
 
-    /// Passes on the leader's announcement of a heavy block, and builds the block too if consensus waits for it.
-    async fn follow_heavy(&mut self) -> Result<(), EngineError> {
+    /// Starts consensus at the height above the chain's head.
+    async fn start_next_height(&mut self, is_decided_by_votes: bool) -> Result<(), EngineError> {
+        self.status.send_modify(|status| {
+            status.work_since = self.work.then(Instant::now);
+            if is_decided_by_votes {
+                status.last_decided = Some(Instant::now());
+            }
+        });
+
+        let backlog = self.txpool.stats().executable;
+        self.input(Input::Backlog(backlog)).await?;
+
+        // Read the height's start before verifying the proofs. The worker may enter a new epoch
+        // between the two steps, and in the opposite order a height of that epoch could start with
+        // the epoch's proofs still unverified.
+        let height_start = next_start(&self.chain);
+        let verified_proofs = self.take_verified_proofs();
+        self.feed_all(verified_proofs).await?;
+        self.input(Input::BeginHeight(height_start)).await?;
+
+        self.publish_new_height();
+        self.finish_handover_if_done();
+        self.follow_heavy_block().await
+    }
+
+    /// Passes the leader's announcement of a heavy block to consensus, if there is one for this
+    /// height. If consensus then waits for that block, has the worker build the same block.
+    async fn follow_heavy_block(&mut self) -> Result<(), EngineError> {
         let height = self.height();
         let Some(builder) = self.validator.driver().proposer_of(Round(0)) else {
             return Ok(());
@@ -531,9 +664,12 @@ impl Runner {
             return Ok(());
         };
         self.input(Input::HeavyBlock { height, builder }).await?;
-        if !self.validator.driver().is_heavy_round() || self.heavy.is_some() {
+
+        let is_already_building = self.heavy.is_some();
+        if !self.validator.driver().is_heavy_round() || is_already_building {
             return Ok(());
         }
+
         let control = Arc::clone(self.heavy.insert(Arc::default()));
         self.job(Job::Heavy {
             builder,
@@ -543,33 +679,51 @@ impl Runner {
         .await
     }
 
-    /// Reports that the lead is passed on, if this node is about to stop.
-    fn review_lead(&mut self) {
+    /// Lets a pending shutdown continue, unless this node is still transferring its leadership.
+    fn finish_handover_if_done(&mut self) {
         if !self.validator.driver().is_transferring_leadership() {
             drop(self.leaving.take());
         }
     }
 
-    /// Passes on the round trips that the network measured, once in an interval.
-    async fn measure(&mut self) -> Result<(), EngineError> {
-        let is_fresh = |at: Instant| at.elapsed() < ROUND_TRIPS_INTERVAL;
-        if self.measured.is_some_and(is_fresh) {
+    /// Passes the network's round-trip times to consensus, at most once per
+    /// [`ROUND_TRIPS_INTERVAL`].
+    async fn feed_round_trips_if_due(&mut self) -> Result<(), EngineError> {
+        let was_fed_recently = self
+            .measured
+            .is_some_and(|fed_at| fed_at.elapsed() < ROUND_TRIPS_INTERVAL);
+        if was_fed_recently {
             return Ok(());
         }
         self.measured = Some(Instant::now());
+
         let peers = self.network.peers();
-        let connected = peers.iter().filter(|peer| peer.connected);
-        let found = connected.filter_map(|peer| Some((peer.key, peer.rtt?)));
-        self.input(Input::RoundTrips(found.collect())).await
+        let round_trips = peers
+            .iter()
+            .filter(|peer| peer.connected)
+            .filter_map(|peer| Some((peer.key, peer.rtt?)))
+            .collect();
+        self.input(Input::RoundTrips(round_trips)).await
     }
 
-    fn tell_begin(&self) {
+    /// Updates the status for the height above the chain's head, which has just started.
+    fn publish_new_height(&self) {
         let next = next_start(&self.chain);
-        let (height, epoch) = (next.height, next.validators.epoch());
+        let height = next.height;
+        let epoch = next.validators.epoch();
         let is_validator = next.validators.contains(&self.key);
+
         if self.status.borrow().epoch != epoch {
-            tracing::info!(%epoch, %height, validators = next.validators.len(), quorum = next.validators.quorum(), is_validator, "entered a new epoch");
+            tracing::info!(
+                %epoch,
+                %height,
+                validators = next.validators.len(),
+                quorum = next.validators.quorum(),
+                is_validator,
+                "entered a new epoch"
+            );
         }
+
         self.note_round();
         self.status.send_modify(|status| {
             status.height = height;
@@ -579,73 +733,92 @@ impl Runner {
         });
     }
 
+    /// Fires the consensus timers that have expired, and wakes the agent if its time has come.
     async fn on_timers(&mut self) -> Result<(), EngineError> {
         while let Some(timer) = self.timers.pop_due(since(self.start)) {
+            // To pace blocks, consensus needs to know whether transactions arrived in the pause.
             if timer.kind == TimerKind::NextBlock {
                 self.input(Input::TimeSinceLastTransaction(self.txpool.quiet()))
                     .await?;
             }
             self.input(Input::Timer(timer)).await?;
         }
+
         if self.validator.wakes_at() <= since(self.start) {
             self.notice(AgentEvent::Wake).await?;
         }
+
+        // Check that the work still exists: transactions can leave the txpool without a block.
         if self.work {
-            // The transactions may have left the pool without a block.
             self.check_work().await?;
         }
+
         self.note_round();
         Ok(())
     }
 
+    /// Copies the current round, and whether this node may vote, from the driver to the status.
     fn note_round(&self) {
-        let (round, asks) = (
-            self.validator.driver().round().unwrap_or_default(),
-            self.validator.driver().awaits_amnesia_check(),
-        );
-        let unfit = self.unfit();
-        let is_unfit = unfit.is_some();
-        let voting = self.validator.driver().is_voter() && !is_unfit;
+        let driver = self.validator.driver();
+        let round = driver.round().unwrap_or_default();
+        let awaits_amnesia_check = driver.awaits_amnesia_check();
+        let unfitness = self.current_unfitness();
+        let is_unfit = unfitness.is_some();
+        let is_voting = driver.is_voter() && !is_unfit;
+
         self.status.send_if_modified(|status| {
             if status.round != round {
-                let stretch_ms = self.validator.driver().extended_timeout().as_millis();
+                let stretch_ms = driver.extended_timeout().as_millis();
                 tracing::debug!(height = %self.height(), %round, stretch_ms, "a round begins");
             }
-            // A new height begins at round 0. After one round of each member their turns repeat.
-            for over in (status.round.0..round.0).take(MAX_MEMBERS) {
-                if let Some(proposer) = self.validator.driver().proposer_of(Round(over)) {
+
+            // Every round since the last published one has ended without a decision. The range is
+            // empty when a new height starts at round 0. A large jump is cut off at `MAX_MEMBERS`
+            // rounds, after which the proposers only repeat.
+            for missed_round in (status.round.0..round.0).take(MAX_MEMBERS) {
+                if let Some(proposer) = driver.proposer_of(Round(missed_round)) {
                     status.note_missed_round(proposer);
                 }
             }
-            let moved = (status.round, status.asks_for_votes, status.voting)
-                != (round, asks, voting)
-                || status.unfit != unfit;
-            (status.round, status.asks_for_votes, status.voting) = (round, asks, voting);
-            status.unfit = unfit;
-            let driver = self.validator.driver();
-            let lost = driver
+
+            let should_notify = status.round != round
+                || status.asks_for_votes != awaits_amnesia_check
+                || status.voting != is_voting
+                || status.unfit != unfitness;
+            status.round = round;
+            status.asks_for_votes = awaits_amnesia_check;
+            status.voting = is_voting;
+            status.unfit = unfitness;
+
+            // A lost vote at some height proves that this node had the block below that height.
+            // Losses in earlier epochs no longer count.
+            let lost_vote_position = driver
                 .amnesia()
                 .votes
-                .map(|lost| lost.up_to)
+                .map(|lost_votes| lost_votes.up_to)
                 .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
-            status.forgotten = lost.map(|(_, height)| Height(height.0.saturating_sub(1)));
-            status.stretch = self.validator.driver().extended_timeout();
-            moved
+            status.forgotten =
+                lost_vote_position.map(|(_, height)| Height(height.0.saturating_sub(1)));
+            status.stretch = driver.extended_timeout();
+
+            should_notify
         });
+
         self.facts(|facts| facts.unfit = is_unfit);
     }
 
-    /// Why this node must not vote.
-    fn unfit(&self) -> Option<Unfitness> {
-        let unfit = self.unfit.clone();
-        unfit.or_else(|| self.validator.unfitness())
+    /// Returns why this node must not vote, if its volume or the validator has a reason.
+    fn current_unfitness(&self) -> Option<Unfitness> {
+        let volume_unfitness = self.unfit.clone();
+        volume_unfitness.or_else(|| self.validator.unfitness())
     }
 
-    /// Handles what has arrived. Messages of consensus that come one behind the other are one turn: their records are
-    /// synced together.
-    async fn on_arrivals(&mut self, arrived: Vec<Inbound>) -> Result<(), EngineError> {
+    /// Handles a batch of messages from the inbox. Consecutive consensus messages form one turn, so
+    /// that their log records are synced to disk together.
+    async fn on_arrivals(&mut self, batch: Vec<Inbound>) -> Result<(), EngineError> {
         let mut turn = Turn::default();
-        for inbound in arrived {
+        for inbound in batch {
+            // Other messages perform their effects at once, and must not overtake the turn's.
             if !matches!(inbound, Inbound::Message { .. }) {
                 self.end_turn(&mut turn).await?;
             }
@@ -654,11 +827,13 @@ impl Runner {
         self.end_turn(&mut turn).await
     }
 
+    /// Performs the effects that `turn` has collected, and leaves it empty.
     async fn end_turn(&mut self, turn: &mut Turn) -> Result<(), EngineError> {
         let Turn { effects, voters } = std::mem::take(turn);
         if effects.is_empty() && voters.is_empty() {
             return Ok(());
         }
+
         self.perform(order_as_one_turn(effects)).await?;
         for voter in &voters {
             self.note_vote_of(voter);
@@ -670,44 +845,30 @@ impl Runner {
         match inbound {
             Inbound::Message {
                 from, bytes, token, ..
+            } => self.on_consensus_gossip(from, &bytes, token, turn).await,
+            Inbound::HighestVote {
+                testimony: answer,
+                seal,
             } => {
-                if let Some(preview) = previews::block_of(&bytes) {
-                    self.network.ignore(token);
-                    // The commit that the turn may hold comes first.
-                    self.end_turn(turn).await?;
-                    return self.on_preview(from, preview).await;
-                }
-                if let Some(notice) = HeavyNotice::decode(&bytes) {
-                    self.network.ignore(token);
-                    self.end_turn(turn).await?;
-                    let validators = &self.chain.head().validators;
-                    self.heavy_notices
-                        .receive(from, notice, validators, &self.txpool);
-                    return self.follow_heavy().await;
-                }
-                match SignedHeartbeat::decode(&bytes) {
-                    Some(signed) => self.on_heartbeat(from, signed, token),
-                    None => self.on_message(from, &bytes, token, turn),
-                }
-                Ok(())
-            }
-            Inbound::HighestVote { testimony, seal } => {
                 if let Some(seal) = seal {
                     self.input(Input::SealSeen(seal)).await?;
                 }
-                self.input(Input::HighestVoteSeen(*testimony)).await
+                self.input(Input::HighestVoteSeen(*answer)).await
             }
             Inbound::Proofs(proofs) => {
-                self.take_proofs(proofs)?;
+                self.store_frontier_proofs(proofs)?;
                 let mut inputs = self.witnesses.votes_and_seal_of(&self.key);
-                inputs.extend(self.verified_proofs());
-                self.inputs(inputs).await
+                inputs.extend(self.take_verified_proofs());
+                self.feed_all(inputs).await
             }
             Inbound::Released => {
                 self.status.send_modify(|status| status.is_held = false);
                 self.input(Input::HeldAsOldCopy(false)).await
             }
-            Inbound::Ordered { order, reply } => self.on_directive(*order, reply).await,
+            Inbound::Ordered {
+                order: directive,
+                reply,
+            } => self.on_directive(*directive, reply).await,
             Inbound::LockedWanted { block, reply } => {
                 if reply.send(self.locked_block(block)).is_err() {
                     tracing::debug!(%block, "nobody waits for a locked block any more");
@@ -722,22 +883,60 @@ impl Runner {
                 self.notice(AgentEvent::PeerConnected).await
             }
             Inbound::Disconnected(peer) => self.input(Input::Disconnected(peer)).await,
-            Inbound::Approvals { record, approvals } => {
+            Inbound::Approvals {
+                record: record_hash,
+                approvals,
+            } => {
                 self.notice(AgentEvent::ApprovalsReceived {
-                    record_hash: record,
+                    record_hash,
                     approvals,
                 })
                 .await
             }
-            Inbound::Leave { done } => {
-                self.leaving = Some(done);
+            Inbound::Leave {
+                done: handover_done,
+            } => {
+                self.leaving = Some(handover_done);
                 self.input(Input::PrepareToStop).await?;
-                self.review_lead();
+                self.finish_handover_if_done();
                 Ok(())
             }
         }
     }
 
+    /// Handles bytes from the gossip topics of consensus. Besides consensus messages, those topics
+    /// carry previews, notices about heavy transactions, and heartbeats.
+    async fn on_consensus_gossip(
+        &mut self,
+        from: PublicKey,
+        bytes: &[u8],
+        token: MessageToken,
+        turn: &mut Turn,
+    ) -> Result<(), EngineError> {
+        // Previews and notices are never relayed. Both can start a job of the worker, so end the
+        // turn first: it may hold the commit of the parent block, which the job must follow.
+        if let Some(preview) = previews::block_of(bytes) {
+            self.network.ignore(token);
+            self.end_turn(turn).await?;
+            return self.on_preview(from, preview).await;
+        }
+        if let Some(notice) = HeavyNotice::decode(bytes) {
+            self.network.ignore(token);
+            self.end_turn(turn).await?;
+            let validators = &self.chain.head().validators;
+            self.heavy_notices
+                .receive(from, notice, validators, &self.txpool);
+            return self.follow_heavy_block().await;
+        }
+
+        match SignedHeartbeat::decode(bytes) {
+            Some(heartbeat) => self.on_heartbeat(from, heartbeat, token),
+            None => self.on_message(from, bytes, token, turn),
+        }
+        Ok(())
+    }
+
+    /// Has the worker execute a preview, if it is admitted as the current leader's.
     async fn on_preview(&mut self, from: PublicKey, preview: &[u8]) -> Result<(), EngineError> {
         let driver = self.validator.driver();
         let Some(leader) = driver.proposer_of(driver.round().unwrap_or_default()) else {
@@ -749,12 +948,16 @@ impl Runner {
         else {
             return Ok(());
         };
-        // As long as a check in the first round.
+
+        // A preview gets as much time as the check of a proposal in round 0.
         let timing = &self.chain.spec().genesis.axolotl().timing;
-        let round =
+        let round_duration =
             Duration::from_millis(timing.propose_ms + timing.prevote_ms + timing.precommit_ms);
-        let deadline = Some(Instant::now() + round);
-        let limit = CheckLimit { control, deadline };
+        let limit = CheckLimit {
+            control,
+            deadline: Some(Instant::now() + round_duration),
+        };
+
         self.job(Job::Preview {
             height,
             bytes,
@@ -774,10 +977,13 @@ impl Runner {
         }
     }
 
+    /// Decodes a consensus message, reports to gossip whether to relay it, and feeds it to the
+    /// validator unless it is rejected. The effects are added to `turn`, not yet performed.
     fn on_message(&mut self, from: PublicKey, bytes: &[u8], token: MessageToken, turn: &mut Turn) {
-        // The driver applies the limit of the height.
-        let ceiling = max_encoded_bytes(self.chain.spec().block_bytes_ceiling());
-        let message = match Message::decode(bytes, ceiling) {
+        // Decode with the largest block size that the chain can ever allow. The driver applies the
+        // limit of the message's height.
+        let max_block_bytes = max_encoded_bytes(self.chain.spec().block_bytes_ceiling());
+        let message = match Message::decode(bytes, max_block_bytes) {
             Ok(message) => message,
             Err(_) if Message::is_of_newer_release(bytes) => {
                 tracing::debug!(%from, "a message of consensus is of a newer release");
@@ -790,29 +996,30 @@ impl Runner {
                 return;
             }
         };
-        let (now, height) = (since(self.start), self.height());
+
+        let now = since(self.start);
+        let height = self.height();
         let admission = self.validator.judge(&message);
-        match admission {
-            Admission::Accept => self.relay_contradicted(&message),
-            Admission::Ignore(_) if message.height() < height => self.relay_contradicted(&message),
-            Admission::Ignore(_) | Admission::Reject(_) => {}
+
+        // A message for a decided height is ignored, but can still show that a validator was sent
+        // another block. The deferred messages of that height must then be relayed.
+        let may_show_disagreement = match admission {
+            Admission::Accept => true,
+            Admission::Ignore(_) => message.height() < height,
+            Admission::Reject(_) => false,
+        };
+        if may_show_disagreement {
+            self.relay_contradicted(&message);
         }
+
         match admission {
-            Admission::Accept if self.relays.should_relay(now, height, &message) => {
-                let driver = self.validator.driver();
-                let may_wait = self.network.is_short_and_direct(&token, bytes);
-                if driver.is_vote_for_sole_proposal(&message)
-                    || (may_wait && self.deferred.defer(driver, &message))
-                {
-                    self.network.accept(token);
-                } else if may_wait {
-                    self.network.accept(token);
-                    self.relay(message.clone());
+            Admission::Accept => {
+                if self.relays.should_relay(now, height, &message) {
+                    self.accept_and_relay_if_needed(&message, bytes, token);
                 } else {
-                    self.network.accept_and_relay(token, bytes);
+                    self.network.ignore(token);
                 }
             }
-            Admission::Accept => self.network.ignore(token),
             Admission::Ignore(reason) => {
                 tracing::trace!(%from, reason, "a message of consensus goes no further");
                 self.network.ignore(token);
@@ -823,50 +1030,82 @@ impl Runner {
                 return;
             }
         }
-        if let Payload::Vote(vote) = &message.payload {
-            turn.voters.push(vote.vote.validator);
+
+        if let Payload::Vote(signed) = &message.payload {
+            turn.voters.push(signed.vote.validator);
         }
         let effects = self.validator.step(now, Input::Message(message));
         turn.effects.extend(effects);
     }
 
-    /// Notifies consensus whether there is work for a block.
+    /// Reports a message to gossip as valid, and relays it now, later or not at all.
+    ///
+    /// Gossip itself does not relay messages of the direct topic, whose authors claim to reach
+    /// every validator. A Byzantine author may not have done so, so this node relays such a message
+    /// unless that is needless or can be deferred. See [`DeferredRelays`].
+    fn accept_and_relay_if_needed(&mut self, message: &Message, bytes: &[u8], token: MessageToken) {
+        let driver = self.validator.driver();
+        let is_deferrable = self.network.is_short_and_direct(&token, bytes);
+
+        if driver.is_vote_for_sole_proposal(message) {
+            self.network.accept(token);
+        } else if is_deferrable {
+            let is_deferred = self.deferred.defer(driver, message);
+            self.network.accept(token);
+            if !is_deferred {
+                self.relay(message.clone());
+            }
+        } else {
+            self.network.accept_and_relay(token, bytes);
+        }
+    }
+
+    /// Determines whether there is work for a block, and notifies consensus if that has changed.
     async fn check_work(&mut self) -> Result<(), EngineError> {
-        // A transaction that waits only for a lower base fee counts: it is blocks that lower the fee.
         let head = self.chain.head();
         let params = self.chain.params_above(&head);
+
+        // A transaction that only waits for a lower base fee counts as work, because the fee falls
+        // only when blocks are made.
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), params.base_fee_floor);
-        let pooled = self.txpool.work(lowest_base_fee);
-        let is_pending = pooled != PoolWork::None;
-        self.commits.set_pending(Instant::now(), is_pending);
-        // Wallets derive their fee cap from the head, so new bounds must not wait for the next empty block.
-        let is_fee_stale = head
+        let pool_work = self.txpool.work(lowest_base_fee);
+        let has_transactions = pool_work != PoolWork::None;
+        self.commits.set_pending(Instant::now(), has_transactions);
+
+        // Wallets derive their fee cap from the head's base fee. If that fee is outside newly
+        // changed bounds, make a block now instead of waiting for the next empty one.
+        let is_head_fee_out_of_bounds = head
             .header
             .base_fee_per_gas
             .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
-        let has_other_work = is_fee_stale
+        let must_carry_recovery_record = head.due.is_some();
+        let has_other_work = is_head_fee_out_of_bounds
             || self
                 .validator
                 .record_to_propose(since(self.start))
                 .is_some()
-            || head.due.is_some();
-        let only_heavy = pooled == PoolWork::OnlyHeavy && !has_other_work;
-        if std::mem::replace(&mut self.only_heavy, only_heavy) != only_heavy {
-            self.input(Input::HasOnlyHeavyWork(only_heavy)).await?;
+            || must_carry_recovery_record;
+
+        let has_only_heavy_work = pool_work == PoolWork::OnlyHeavy && !has_other_work;
+        if has_only_heavy_work != self.only_heavy {
+            self.only_heavy = has_only_heavy_work;
+            self.input(Input::HasOnlyHeavyWork(has_only_heavy_work))
+                .await?;
         }
-        let work = is_pending || has_other_work;
-        if work == self.work {
+
+        let has_work = has_transactions || has_other_work;
+        if has_work == self.work {
             return Ok(());
         }
-        self.work = work;
+        self.work = has_work;
         self.status
-            .send_modify(|status| status.work_since = work.then(Instant::now));
-        self.input(Input::HasWork(work)).await
+            .send_modify(|status| status.work_since = has_work.then(Instant::now));
+        self.input(Input::HasWork(has_work)).await
     }
 }
 
-/// Returns the summary of an encoded block that consensus needs, without executing it.
-fn summary(bytes: &[u8]) -> Option<BlockSummary> {
+/// Reads the header fields that consensus needs from an encoded block, without executing it.
+fn read_block_summary(bytes: &[u8]) -> Option<BlockSummary> {
     let header = axolotl_ledger::read_header(bytes).ok()?;
     Some(BlockSummary {
         hash: Hash(header.hash_slow().0),

@@ -1,4 +1,8 @@
-//! Facts about the engine for the status exchange and the operator.
+//! The data that the engine shares with the status exchange and the operator.
+//!
+//! In the *status exchange*, connected peers regularly send each other their status. A node
+//! includes the peer's own highest vote and seal, from which the peer learns whether its log has
+//! lost them.
 
 use std::{
     collections::BTreeMap,
@@ -14,74 +18,81 @@ use parking_lot::Mutex;
 
 use super::PreviousRun;
 
-/// Data for the status exchange: durable facts that the engine keeps up to date.
+/// The data for the status exchange, which the runner keeps up to date.
 #[derive(Debug)]
 pub struct StatusFacts {
-    /// Highest vote of each validator that this node received, borsh.
+    /// The highest vote that this node has received from each validator, encoded with Borsh.
     pub votes: BTreeMap<PublicKey, Bytes>,
-    /// Votes that arrived from each validator of the epoch in force, and the last vote that this
-    /// node signed.
+    /// When the votes of the current validators arrived, and when this node last signed one.
     pub arrivals: Arrivals,
-    /// Signed notes of validators that they are sealed, borsh; from the staged draft and from the newest
-    /// record.
+    /// Each validator's signed note that it has sealed an epoch, encoded with Borsh. The notes come
+    /// from the staged draft and from the newest recovery record.
     pub seals: BTreeMap<PublicKey, Bytes>,
-    /// The epoch in which this node is sealed; it is sealed in all earlier ones too.
+    /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub sealed: Option<Epoch>,
-    /// Whether this node may not vote with its volume. Then `votes` may be incomplete.
+    /// Whether this node must not vote from its volume. If so, [`Self::votes`] may be incomplete.
     pub unfit: bool,
-    /// Whether the engine or the disk does not respond.
+    /// Whether the engine or the disk has stopped responding.
     pub hung: bool,
 }
 
 impl StatusFacts {
-    /// Returns the facts that hold until consensus starts. Peers may need them in order to decide the blocks that this node awaits.
-    pub fn of(previous: &PreviousRun, chain: &Chain) -> Self {
-        let votes = highest_votes(&previous.evidence.log_records).into_iter();
+    /// Returns the data to report until consensus starts. Peers may need it for their own amnesia
+    /// check, before they can decide the blocks that this node is waiting for.
+    pub fn of(previous_run: &PreviousRun, chain: &Chain) -> Self {
+        let encoded_votes = highest_votes(&previous_run.evidence.log_records)
+            .into_iter()
+            .map(|(validator, vote)| (validator, encode_vote(&vote)))
+            .collect();
+        let has_lost_votes = || previous_run.decide(chain).amnesia.votes.is_some();
+
         Self {
-            votes: votes.map(|(key, vote)| (key, encode_vote(&vote))).collect(),
+            votes: encoded_votes,
             arrivals: Arrivals::default(),
             seals: BTreeMap::new(),
             sealed: None,
             hung: false,
-            unfit: previous.unfit.is_some() || previous.decide(chain).amnesia.votes.is_some(),
+            unfit: previous_run.unfit.is_some() || has_lost_votes(),
         }
     }
 }
 
-/// Returns a vote as the status exchange carries it.
+/// Encodes a vote for the status exchange.
 pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
     let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
     bytes.into()
 }
 
-/// Votes that arrived from one validator, on the process's clock; see
-/// [`axolotl_consensus::LastVote`].
+/// When the votes of one validator arrived. This is a [`axolotl_consensus::LastVote`] with its
+/// times converted to the process's clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
     /// The validator.
     pub validator: PublicKey,
-    /// Highest height with a vote of it.
+    /// The highest height at which the validator has voted.
     pub height: Height,
-    /// When its last vote arrived.
+    /// When the validator's last vote arrived.
     pub at: Instant,
-    /// Time since which votes of others arrive for greater heights.
+    /// Since when other validators' votes have been arriving for higher heights than this one's.
     pub missing_since: Option<Instant>,
-    /// Time since which this node has signed votes for greater heights.
+    /// Since when this node has been voting at higher heights than this validator.
     pub unanswered_since: Option<Instant>,
-    /// Round trip to it.
+    /// The round-trip time to the validator.
     pub round_trip: Option<Duration>,
-    /// Time between the proposals of the last leader and its prevotes, as they arrive here.
+    /// The time from the arrival of the last leader's proposals to the arrival of this validator's
+    /// prevotes.
     pub latency: Option<Duration>,
 }
 
-/// The arrival of the validators' votes.
+/// When the votes of all validators arrived.
 #[derive(Clone, Debug, Default)]
 pub struct Arrivals {
     /// One entry for each validator of the epoch in force, including this node.
     pub votes: Vec<Arrival>,
-    /// Epoch and height of the last vote that this node signed, and when it first signed there.
+    /// The epoch and height of the last vote that this node signed, and when it first signed at
+    /// that height.
     pub signed: Option<((Epoch, Height), Instant)>,
 }
 
-/// [`StatusFacts`], shared between engine and network.
+/// The [`StatusFacts`], shared between the engine and the network.
 pub type StatusBook = Arc<Mutex<StatusFacts>>;

@@ -1,7 +1,8 @@
-//! Long tasks of the agent: staging a draft, activating a record, and fetching the block that they adopt.
+//! The agent's long tasks: staging a draft, activating a record, and fetching the adopted block.
 //!
-//! That block is in no chain. A node that is locked on it has it in the consensus log, one that has
-//! staged it in the staging record; both serve it by its hash.
+//! A recovery *adopts* a block that may have been decided just before the quorum was lost. No chain
+//! holds that block, so sync cannot fetch it. A node that is locked on the block has it in the
+//! consensus log, and a node that has staged it has it with the draft. Both serve it by its hash.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,98 +15,97 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::engine::worker::Job;
 
-/// Peers that are asked for the adopted block, one after the other.
-const MAX_ASKED: usize = 16;
+/// Limit on the peers that are asked for the adopted block, one after the other.
+const MAX_PEERS_ASKED: usize = 16;
 
-/// Runs a task with a timeout.
+/// Runs a task with a timeout, and returns the event that reports its result to the agent.
 pub(super) async fn within(
-    time: Duration,
-    task: u64,
-    work: impl Future<Output = Result<AgentEvent, DirectiveError>>,
+    timeout: Duration,
+    task_id: u64,
+    task: impl Future<Output = Result<AgentEvent, DirectiveError>>,
 ) -> AgentEvent {
-    let done = tokio::time::timeout(time, work).await;
-    done.unwrap_or(Err(DirectiveError::TimedOut))
-        .unwrap_or_else(|why| AgentEvent::TaskFailed {
-            task_id: task,
-            error: why,
-        })
+    let error = match tokio::time::timeout(timeout, task).await {
+        Ok(Ok(event)) => return event,
+        Ok(Err(error)) => error,
+        Err(_elapsed) => DirectiveError::TimedOut,
+    };
+    AgentEvent::TaskFailed { task_id, error }
 }
 
-/// Stages a draft.
+/// Has the worker store a draft on disk, with the block that it adopts.
 pub(super) async fn stage(
     jobs: mpsc::Sender<Job>,
-    task: u64,
-    (ballot, draft): (Ballot, Arc<EpochRecord>),
-    block: Option<Bytes>,
+    task_id: u64,
+    ballot: Ballot,
+    draft: Arc<EpochRecord>,
+    adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
     let job = Job::Stage {
         ballot,
         draft,
-        block: block.map(Into::into),
+        block: adopted_block.map(Into::into),
         reply,
     };
-    let outcome = ask(&jobs, job, answer).await?;
-    Ok(AgentEvent::StagingFinished {
-        task_id: task,
-        outcome,
-    })
+
+    let outcome = run_on_worker(&jobs, job, answer).await?;
+    Ok(AgentEvent::StagingFinished { task_id, outcome })
 }
 
-/// Puts a record into force.
+/// Has the worker put a record into force.
 pub(super) async fn activate(
     jobs: mpsc::Sender<Job>,
-    task: u64,
+    task_id: u64,
     record: Arc<SignedRecord>,
-    block: Option<Bytes>,
+    adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
     let job = Job::Activate {
         record,
-        block: block.map(Into::into),
+        block: adopted_block.map(Into::into),
         reply,
     };
-    let outcome = ask(&jobs, job, answer).await?;
-    let outcome = outcome.map(|activated| match activated {
+
+    let activation = run_on_worker(&jobs, job, answer).await?;
+    let outcome = activation.map(|activated| match activated {
         Activated::Now { .. } => ActivationOutcome::NewlyInForce,
         Activated::Before => ActivationOutcome::AlreadyInForce,
     });
-    Ok(AgentEvent::ActivationFinished {
-        task_id: task,
-        outcome,
-    })
+    Ok(AgentEvent::ActivationFinished { task_id, outcome })
 }
 
-async fn ask<T>(
+/// Queues a job, and waits for its answer. Fails only if the worker has stopped.
+async fn run_on_worker<T>(
     jobs: &mpsc::Sender<Job>,
     job: Job,
     answer: oneshot::Receiver<T>,
 ) -> Result<T, DirectiveError> {
-    let stopping = DirectiveError::Stopping;
-    jobs.send(job).await.map_err(|_| stopping.clone())?;
-    answer.await.map_err(|_| stopping)
+    jobs.send(job).await.map_err(|_| DirectiveError::Stopping)?;
+    answer.await.map_err(|_| DirectiveError::Stopping)
 }
 
-/// Requests a block that is not final from the peers that should hold it, then from the others.
+/// Fetches the adopted block from the connected peers. Asks the `holders`, which should have it,
+/// before the others.
 pub(super) async fn fetch(
     network: Network,
-    task: u64,
+    task_id: u64,
     block: Hash,
     holders: Vec<PublicKey>,
 ) -> Result<AgentEvent, DirectiveError> {
-    let connected = network.connected();
-    let (first, then): (Vec<PublicKey>, Vec<PublicKey>) = connected
+    let (connected_holders, other_peers): (Vec<PublicKey>, Vec<PublicKey>) = network
+        .connected()
         .into_iter()
         .partition(|peer| holders.contains(peer));
-    let mut asked = 0;
-    for peer in first.into_iter().chain(then).take(MAX_ASKED) {
-        asked += 1;
+    let peers = connected_holders.into_iter().chain(other_peers);
+
+    let mut peers_asked = 0;
+    for peer in peers.take(MAX_PEERS_ASKED) {
+        peers_asked += 1;
         match network.request_locked(peer, block).await {
-            Ok(Some(bytes)) if is_block(&bytes, block) => {
-                let block = bytes.into();
+            Ok(Some(bytes)) if has_block_hash(&bytes, block) => {
                 return Ok(AgentEvent::BlockFetched {
-                    task_id: task,
-                    block,
+                    task_id,
+                    block: bytes.into(),
                 });
             }
             Ok(Some(_)) => {
@@ -116,12 +116,11 @@ pub(super) async fn fetch(
             Err(error) => tracing::debug!(%peer, %block, %error, "a peer gave no block"),
         }
     }
-    Err(DirectiveError::BlockMissing {
-        block,
-        peers_asked: asked,
-    })
+
+    Err(DirectiveError::BlockMissing { block, peers_asked })
 }
 
-fn is_block(bytes: &[u8], hash: Hash) -> bool {
+/// Returns whether `bytes` encode a block whose header has this hash.
+fn has_block_hash(bytes: &[u8], hash: Hash) -> bool {
     axolotl_ledger::read_header(bytes).is_ok_and(|header| header.hash_slow().0 == hash.0)
 }

@@ -1,18 +1,22 @@
-//! Timers of consensus, by deadline.
+//! The pending timers of consensus, ordered by deadline.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_consensus::TimerId;
 
-/// Pending timers. Consensus has at most a few per round, and cancels all of them with the height.
+/// The pending timers. There are few: consensus sets a handful per round, and cancels all of them
+/// when the height ends.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
+    /// Keyed by deadline and sequence number, so that timers with the same deadline fire in the
+    /// order in which they were set.
     by_deadline: BTreeMap<(Duration, u64), TimerId>,
+    /// The sequence number of the timer that was set last.
     set: u64,
 }
 
 impl Timers {
-    /// Sets a timer, in place of one with the same id.
+    /// Sets a timer, replacing any timer with the same ID.
     pub(super) fn set(&mut self, id: TimerId, deadline: Duration) {
         self.cancel(id);
         self.set += 1;
@@ -32,10 +36,11 @@ impl Timers {
             .map(|(deadline, _)| *deadline)
     }
 
-    /// Takes the first timer that is due.
+    /// Removes and returns the earliest timer, if it has expired.
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<TimerId> {
         let entry = self.by_deadline.first_entry()?;
-        if entry.key().0 <= now {
+        let (deadline, _) = *entry.key();
+        if deadline <= now {
             Some(entry.remove())
         } else {
             None

@@ -1,8 +1,14 @@
-//! The one writer of the chain: builds, checks and commits blocks on a thread of its own.
+//! The worker: the thread that builds, checks and commits blocks, and the chain's only writer.
 //!
-//! Consensus and sync both extend the chain. They do so as jobs of this thread, one after the
-//! other, so that a block is always executed on top of the block before it. Answers go back to the
-//! engine, which never waits for an execution.
+//! Consensus and sync both extend the chain. Both submit *jobs*, which the worker runs one after
+//! the other, so that a block is always executed on top of its parent. The worker sends its outputs
+//! to the runner, which never waits for an execution.
+//!
+//! The *tip* is the last block that was appended. It becomes the *head* when it is *published*:
+//! synced to disk, and made visible to readers.
+//!
+//! Blocks that were executed on the tip are cached, so that a block which was built, previewed or
+//! checked is not executed again for a later round or for its commit.
 
 mod foreign;
 mod heavy;
@@ -47,113 +53,115 @@ use super::{
 };
 use crate::sync::ApplyError;
 
-/// Jobs that may wait for the thread. The engine waits for room beyond that: it has at most a
-/// handful under way.
+/// Limit on the queued jobs. The runner waits for room if the queue is full, but it never has more
+/// than a handful of jobs in progress.
 pub(super) const JOB_QUEUE: usize = 64;
-/// Executed blocks kept for later rounds and the commit of one height; honest rounds need one or two.
-const EXECUTED_MAX: usize = 8;
+/// Limit on the cached executions of one height. Honest rounds need only one or two.
+const MAX_CACHED_EXECUTIONS: usize = 8;
 
-/// Jobs of the thread.
+/// A request to the worker.
 pub(super) enum Job {
     /// Build a block on top of the head.
     Build {
         /// Height of the block.
         height: Height,
-        /// Round that it is for.
+        /// Round in which the block will be proposed.
         round: Round,
-        /// Time that executing its transactions may take.
+        /// Time limit for executing the block's transactions.
         budget: Duration,
-        /// Whether it may hold one heavy transaction instead.
+        /// Whether the block may instead hold one heavy transaction.
         allows_heavy: bool,
-        /// The planned record that waits for a block; left out if no block may carry it any more.
+        /// An encoded planned record to include. It is left out if no block may carry it any more.
         record: Option<Bytes>,
-        /// The validator that the block names as the builder of the next one.
+        /// The validator that the block's header is to name as the next leader.
         successor: Option<PublicKey>,
-        /// Cancels it.
+        /// Lets the runner cancel the build.
         control: Arc<Control>,
     },
-    /// Execute the leader's preview, so that the check of its proposal finds the result.
+    /// Execute the leader's preview, so that the check of its proposal finds the result cached.
     Preview {
         /// Height of the block.
         height: Height,
-        /// Its encoding, without roots.
+        /// The encoded block, without roots.
         bytes: Bytes,
         /// Time limit of the execution.
         limit: CheckLimit,
     },
-    /// Build the heavy block that the leader builds, so that the check of its proposal finds the result.
+    /// Build the same heavy block as the leader, so that the check of its proposal finds the result
+    /// cached.
     Heavy {
         /// The leader.
         builder: PublicKey,
-        /// What it has announced.
+        /// The block that the leader has announced.
         block: HeavyBlock,
-        /// Cancels it.
+        /// Lets the runner cancel the build.
         control: Arc<Control>,
     },
-    /// Execute a proposed block as for a prevote.
+    /// Execute a proposed block, to decide whether this node may prevote for it.
     Check {
         /// Height of the block.
         height: Height,
-        /// Round that it was asked for.
+        /// Round in which the block was proposed.
         round: Round,
-        /// Its hash.
+        /// Hash of the block.
         block: Hash,
-        /// Its encoding.
+        /// The encoded block.
         bytes: Bytes,
         /// Time limit of the execution.
         limit: CheckLimit,
     },
     /// Store a decided block.
     Commit {
-        /// Proof that it is final.
+        /// Proof that the block is final.
         certificate: CommitCertificate,
-        /// Its encoding.
+        /// The encoded block.
         bytes: Bytes,
     },
-    /// Execute and store blocks from sync, whose proofs the thread verifies.
+    /// Verify, execute and store blocks from sync.
     Apply {
         /// Consecutive blocks.
         blocks: Vec<SyncBlock>,
-        /// The new height of the head, or the error.
+        /// Receives the new height of the head, or the error.
         reply: oneshot::Sender<Result<Height, ApplyError>>,
     },
-    /// Make the copied state of a later block that of the chain.
+    /// Replace the chain's state with the state of a later block, which state sync has copied.
     Adopt {
         /// The complete copy.
         copy: Box<StateCopy>,
-        /// The new height of the head; `None` when the copy was of no use.
+        /// Receives the new height of the head, or `None` if the copy was not adopted.
         reply: oneshot::Sender<Option<Height>>,
     },
-    /// Build the state that no peer gave, from the genesis document and the block log.
+    /// Build the state from the genesis file and the block log, because no peer has provided one.
     BuildState {
-        /// The document.
+        /// Path of the genesis file.
         genesis: PathBuf,
-        /// Answered when the state is there.
+        /// Is answered when the state is built.
         reply: oneshot::Sender<()>,
     },
-    /// Put a recovery or forced record into force; a conflict ends the process.
+    /// Put a recovery or forced record into force. A conflict with the chain ends the process.
     Activate {
         /// The record.
         record: Arc<SignedRecord>,
-        /// The encoded block that it adopts, if the caller has it; else the staged one is used.
+        /// The encoded block that the record adopts. With `None`, the staged block is used.
         block: Option<Bytes>,
-        /// The result. The new head is reported before, as [`Done::Head`].
+        /// Receives the result, after the new head has been reported as [`Done::Head`].
         reply: oneshot::Sender<Result<Activated, RecordRejection>>,
     },
-    /// Keep a draft with the block that it adopts.
+    /// Store the draft of a recovery record on disk, with the block that it adopts.
     Stage {
-        /// The ballot of the directive.
+        /// The ballot of the registry's directive.
         ballot: Ballot,
         /// The draft.
         draft: Arc<EpochRecord>,
-        /// The encoded block that it adopts, if the chain does not hold it.
+        /// The encoded block that the draft adopts, if the chain does not hold that block.
         block: Option<Bytes>,
-        /// Whether it is staged, durably.
+        /// Receives `Ok` once the draft is durable.
         reply: oneshot::Sender<Result<(), RecordRejection>>,
     },
 }
 
 impl Job {
+    /// Returns the job's label in metrics and logs.
     const fn name(&self) -> &'static str {
         match self {
             Self::Build { .. } => "build",
@@ -169,79 +177,80 @@ impl Job {
     }
 }
 
-/// Results of jobs.
+/// A message from the worker to the runner.
 pub(super) enum Done {
-    /// The transactions of the block that is being built are known: the message for the other validators.
+    /// The block that is being built has all its transactions. This is its encoded preview, for the
+    /// runner to send to the other validators.
     Preview(Vec<u8>),
-    /// The block that is being built is a heavy one.
+    /// The worker has started to build a heavy block, which the runner must announce.
     Heavy(HeavyBlock),
     /// A block was built.
     Built {
         /// Height of the block.
         height: Height,
-        /// Round that it is for.
+        /// Round for which the block was requested.
         round: Round,
-        /// Its hash.
+        /// Hash of the block.
         block: Hash,
-        /// Its encoding.
+        /// The encoded block.
         bytes: Bytes,
-        /// Number of its transactions.
+        /// Number of transactions in the block.
         transactions: usize,
-        /// Gas that they used.
+        /// Gas that the transactions used.
         gas: u64,
     },
-    /// A block was executed, or not to its end.
+    /// The execution of a proposed block has finished, or was interrupted.
     Checked {
         /// Height of the block.
         height: Height,
-        /// Round that it was asked for.
+        /// Round in which the block was proposed.
         round: Round,
-        /// Its hash.
+        /// Hash of the block.
         block: Hash,
-        /// The verdict.
+        /// The result of the execution.
         verdict: ExecutionVerdict,
     },
-    /// The head moved, or another epoch governs the next block; `decided` is set when this process
-    /// decided the block by votes (else it came by sync or a record).
+    /// The head has moved, or another epoch now governs the next block.
     Head {
         /// The new head.
         head: Arc<Head>,
-        /// By votes?
+        /// Whether this process saw votes decide the block. If not, sync or an epoch record caused
+        /// the change.
         decided: bool,
     },
-    /// The chain contradicts a record of the authority: the process cannot continue.
+    /// The chain contradicts a record of the authority, so the process cannot continue.
     Conflict(ChainConflict),
     /// The process cannot continue.
     Fatal(EngineError),
 }
 
-/// State of the thread.
+/// The state of the worker's thread.
 pub(super) struct Worker {
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
     pub(super) key: PublicKey,
     pub(super) done: mpsc::Sender<Done>,
-    /// Blocks executed on top of `basis`, by hash.
+    /// The blocks that were executed for the next height, by hash.
     executed: BTreeMap<B256, Kept>,
-    /// The basis of the executed blocks: their parent, and the record of the epoch in force. Both affect
-    /// whether a block is valid.
+    /// What the cached blocks were executed on.
     basis: Option<Basis>,
     heavy: HeavyBuilder,
-    /// Votes have decided a block since the process started.
+    /// Whether this process has committed a block that it saw votes decide.
     has_decided: bool,
-    /// The roles of accounts that the pool was checked with.
+    /// The [`roles_hash`] with which the txpool's senders were last checked.
     roles: Option<B256>,
     root_cost: RootCost,
     metrics: EngineMetrics,
 }
 
-/// An executed block, and when this node built or executed it.
+/// An executed block, with the times at which this node built or executed it.
 struct Kept {
     executed: ExecutedBlock,
     times: BlockTimes,
 }
 
-/// The basis on which a block is executed.
+/// What a block's validity depends on: its parent, and the record of the epoch in force. A recovery
+/// can change the record without changing the parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Basis {
     parent: B256,
@@ -249,18 +258,18 @@ struct Basis {
 }
 
 impl Worker {
-    /// A worker for this chain.
+    /// Creates a worker that sends its outputs to `outputs`.
     pub(super) fn new(
         chain: Chain,
         txpool: TxPool,
         key: PublicKey,
-        done: mpsc::Sender<Done>,
+        outputs: mpsc::Sender<Done>,
     ) -> Self {
         Self {
             chain,
             txpool,
             key,
-            done,
+            done: outputs,
             executed: BTreeMap::new(),
             basis: None,
             heavy: HeavyBuilder::default(),
@@ -271,7 +280,7 @@ impl Worker {
         }
     }
 
-    /// Counts in these metrics.
+    /// Makes the worker record its measurements in `metrics`.
     pub(super) fn measured_by(self, metrics: EngineMetrics) -> Self {
         Self { metrics, ..self }
     }
@@ -279,62 +288,18 @@ impl Worker {
     /// Runs jobs until the queue is closed or a fatal error occurs.
     pub(super) fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.blocking_recv() {
-            let (name, began) = (job.name(), Instant::now());
-            let outcome = match job {
-                Job::Build {
-                    height,
-                    round,
-                    budget,
-                    allows_heavy,
-                    record,
-                    successor,
-                    control,
-                } => self.build(
-                    (height, round),
-                    (budget, allows_heavy),
-                    (record, successor),
-                    &control,
-                ),
-                Job::Heavy {
-                    builder,
-                    block,
-                    control,
-                } => self.follow_heavy(builder, block, &control),
-                Job::Preview {
-                    height,
-                    bytes,
-                    limit,
-                } => self.preview(height, &bytes, &limit),
-                Job::Check {
-                    height,
-                    round,
-                    block,
-                    bytes,
-                    limit,
-                } => self.check((height, round), block, &bytes, &limit),
-                Job::Commit { certificate, bytes } => self.commit(certificate, &bytes),
-                Job::Apply { blocks, reply } => self.apply(&blocks, reply),
-                Job::Adopt { copy, reply } => self.adopt(*copy, reply),
-                Job::BuildState { genesis, reply } => self.build_state(genesis, reply),
-                Job::Activate {
-                    record,
-                    block,
-                    reply,
-                } => self.on_record(&record, block.as_deref(), reply),
-                Job::Stage {
-                    ballot,
-                    draft,
-                    block,
-                    reply,
-                } => self.stage(ballot, &draft, block.as_deref(), reply),
-            };
-            let took = began.elapsed();
-            self.metrics.job(name, took);
-            let took_ms = took.as_millis();
+            let name = job.name();
+            let started_at = Instant::now();
+            let outcome = self.run_job(job);
+
+            let duration = started_at.elapsed();
+            self.metrics.job(name, duration);
+            let took_ms = duration.as_millis();
             tracing::debug!(job = name, took_ms, "a job of the chain's thread ended");
+
             if let Err(error) = outcome {
-                self.answer(match error {
-                    EngineError::Conflict(why) => Done::Conflict(why),
+                self.send_output(match error {
+                    EngineError::Conflict(conflict) => Done::Conflict(conflict),
                     error => Done::Fatal(error),
                 });
                 return;
@@ -342,9 +307,61 @@ impl Worker {
         }
     }
 
-    /// Sends a result to the engine. A closed channel means that the engine is shutting down.
-    fn answer(&self, done: Done) {
-        if self.done.blocking_send(done).is_err() {
+    /// Runs one job. Every error is fatal.
+    fn run_job(&mut self, job: Job) -> Result<(), EngineError> {
+        match job {
+            Job::Build {
+                height,
+                round,
+                budget,
+                allows_heavy,
+                record,
+                successor,
+                control,
+            } => self.build(
+                (height, round),
+                (budget, allows_heavy),
+                (record, successor),
+                &control,
+            ),
+            Job::Heavy {
+                builder,
+                block,
+                control,
+            } => self.build_announced_heavy_block(builder, block, &control),
+            Job::Preview {
+                height,
+                bytes,
+                limit,
+            } => self.preview(height, &bytes, &limit),
+            Job::Check {
+                height,
+                round,
+                block,
+                bytes,
+                limit,
+            } => self.check((height, round), block, &bytes, &limit),
+            Job::Commit { certificate, bytes } => self.commit(certificate, &bytes),
+            Job::Apply { blocks, reply } => self.apply(&blocks, reply),
+            Job::Adopt { copy, reply } => self.adopt(*copy, reply),
+            Job::BuildState { genesis, reply } => self.build_state(genesis, reply),
+            Job::Activate {
+                record,
+                block,
+                reply,
+            } => self.on_record(&record, block.as_deref(), reply),
+            Job::Stage {
+                ballot,
+                draft,
+                block,
+                reply,
+            } => self.stage(ballot, &draft, block.as_deref(), reply),
+        }
+    }
+
+    /// Sends an output to the runner. A closed channel means that the engine is shutting down.
+    fn send_output(&self, output: Done) {
+        if self.done.blocking_send(output).is_err() {
             tracing::debug!("the engine has stopped");
         }
     }
@@ -353,6 +370,8 @@ impl Worker {
         self.chain.tip().height().next()
     }
 
+    /// Builds a block for this node to propose. Sends no block to the runner if the chain has moved
+    /// past `height`, or the build is cancelled.
     fn build(
         &mut self,
         (height, round): (Height, Round),
@@ -363,73 +382,84 @@ impl Worker {
         if self.next_height() != height || control.is_cancelled() {
             return Ok(());
         }
-        self.rebase();
-        let began = Instant::now();
+        self.drop_stale_executions();
+
+        let started_at = Instant::now();
         let timestamp = timestamps::for_new_block(unix_now_s(), self.chain.tip().header.timestamp);
-        // Neither a change of validators nor a handover waits for a heavy transaction.
-        let allows_heavy = allows_heavy && record.is_none() && successor.is_none();
+        // A heavy transaction must not delay a change of validators or of the leader.
+        let may_be_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
             timestamp,
             builder: self.key,
             requests: record.into_iter().map(Into::into).collect(),
         };
-        let built =
-            if allows_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
-                let transaction = tx.hash();
-                self.answer(Done::Heavy(HeavyBlock {
+
+        let outcome =
+            if may_be_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
+                // Announce the block first, so that the other validators build it at the same time.
+                self.send_output(Done::Heavy(HeavyBlock {
                     height,
                     timestamp,
-                    transaction,
+                    transaction: tx.hash(),
                 }));
                 self.heavy
                     .build((&self.chain, &self.txpool), attributes, tx, control)
             } else {
-                // The name of a successor is added to the finished block, so a preview would not match.
-                self.build_ordinary(attributes, budget, successor.is_none(), control)
+                // A successor is written into the finished block, which a preview would not match.
+                let may_send_preview = successor.is_none();
+                self.build_ordinary(attributes, budget, may_send_preview, control)
             };
-        let built = match built {
+        let mut built = match outcome {
             Ok(built) => built,
             Err(ExecutionError::State(error)) => return Err(error.into()),
-            Err(ExecutionError::UnknownFork(why)) => return Err(why.into()),
-            Err(ExecutionError::Interrupted) => return Ok(()), // cancelled
+            Err(ExecutionError::UnknownFork(fork)) => return Err(fork.into()),
+            // The runner has cancelled the build, and expects no answer.
+            Err(ExecutionError::Interrupted) => return Ok(()),
             Err(error) => return Err(EngineError::OwnBlock(error)),
         };
-        let built = match &successor {
-            Some(successor) => built.naming(successor),
-            None => built,
-        };
-        let (block, bytes) = (Hash(built.hash.0), built.bytes.clone().0);
-        let (transactions, gas) = (built.block.transactions.len(), built.block.header.gas_used);
-        self.keep(built, began, true);
-        self.answer(Done::Built {
+        if let Some(successor) = &successor {
+            built = built.naming(successor);
+        }
+
+        let output = Done::Built {
             height,
             round,
-            block,
-            bytes,
-            transactions,
-            gas,
-        });
+            block: Hash(built.hash.0),
+            bytes: built.bytes.clone().0,
+            transactions: built.block.transactions.len(),
+            gas: built.block.header.gas_used,
+        };
+        self.cache_execution(built, started_at, true);
+        self.send_output(output);
         Ok(())
     }
 
+    /// Builds a block from as many of the txpool's best transactions as fit into the time `budget`.
     fn build_ordinary(
         &mut self,
         attributes: BlockAttributes,
         budget: Duration,
-        has_preview: bool,
+        may_send_preview: bool,
         control: &Control,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let limit = BuildLimit::new(control, budget, self.root_cost);
-        let most = axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
-        let pool = self.txpool.best(base_fee_above(&self.chain));
-        let peers = self.chain.tip().validators.len() - 1;
-        let send_preview = |preview: &Block, keys| {
-            if has_preview && let Some(message) = previews::message_for(preview, keys, peers) {
-                self.answer(Done::Preview(message));
+        let max_budget =
+            axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
+        let candidates = self.txpool.best(base_fee_above(&self.chain));
+
+        let peer_count = self.chain.tip().validators.len() - 1;
+        let send_preview = |preview: &Block, key_count| {
+            if may_send_preview
+                && let Some(message) = previews::message_for(preview, key_count, peer_count)
+            {
+                self.send_output(Done::Preview(message));
             }
         };
-        let mut source = Timed::new(pool, &limit, (budget, most), &send_preview);
+
+        let mut source = Timed::new(candidates, &limit, budget, max_budget, &send_preview);
         let built = self.chain.build(attributes, &mut source, &limit)?;
+
+        // Later builds use what this one has measured.
         let too_slow = source.too_slow;
         self.heavy.note_too_slow(&self.txpool, too_slow);
         self.root_cost = limit.measured_root_cost();
@@ -437,34 +467,41 @@ impl Worker {
         Ok(built)
     }
 
-    /// Builds the leader's heavy block, unless its proposal came first. A node that lacks the transaction waits for that.
-    fn follow_heavy(
+    /// Builds the heavy block that the leader has announced, and caches it for the check of the
+    /// proposal. If the txpool lacks the transaction, this node has to wait for the proposal.
+    fn build_announced_heavy_block(
         &mut self,
         builder: PublicKey,
         block: HeavyBlock,
         control: &Control,
     ) -> Result<(), EngineError> {
-        self.rebase();
-        let is_useful = self.next_height() == block.height
+        self.drop_stale_executions();
+
+        // If a block is already cached, the proposal has come first and has been executed.
+        let is_worth_building = self.next_height() == block.height
             && self.executed.is_empty()
-            && block.timestamp <= self.latest_timestamp()
+            && block.timestamp <= self.latest_accepted_timestamp()
             && !control.is_cancelled();
-        let Some(tx) = self.txpool.get(&block.transaction).filter(|_| is_useful) else {
+        let Some(tx) = self.txpool.get(&block.transaction) else {
             return Ok(());
         };
-        let began = Instant::now();
+        if !is_worth_building {
+            return Ok(());
+        }
+
+        let started_at = Instant::now();
         let attributes = BlockAttributes {
             timestamp: block.timestamp,
             builder,
             requests: Vec::new(),
         };
-        let built = self
+        let outcome = self
             .heavy
             .build((&self.chain, &self.txpool), attributes, tx, control);
-        self.keep_for_check(block.height, built, began)
+        self.cache_early_execution(block.height, outcome, started_at)
     }
 
-    /// Executes the leader's preview.
+    /// Executes the leader's preview, and caches the block for the check of the proposal.
     fn preview(
         &mut self,
         height: Height,
@@ -474,29 +511,33 @@ impl Worker {
         if self.next_height() != height || limit.control.is_cancelled() {
             return Ok(());
         }
-        self.rebase();
-        let began = Instant::now();
-        let preview = self.txpool.decode_block(bytes).ok();
-        let Some(preview) =
-            preview.filter(|preview| preview.header.timestamp <= self.latest_timestamp())
-        else {
+        self.drop_stale_executions();
+
+        let started_at = Instant::now();
+        let Ok(preview) = self.txpool.decode_block(bytes) else {
             return Ok(());
         };
-        let executed = self.chain.complete(preview, limit);
-        self.keep_for_check(height, executed, began)
+        // The check of a cached block does not look at its timestamp, so that is checked here.
+        if preview.header.timestamp > self.latest_accepted_timestamp() {
+            return Ok(());
+        }
+
+        let outcome = self.chain.complete(preview, limit);
+        self.cache_early_execution(height, outcome, started_at)
     }
 
-    /// Keeps a valid block that was executed ahead of its proposal. An invalid one is left for the check to report.
-    fn keep_for_check(
+    /// Caches a block that was executed before its proposal arrived. An invalid block is only
+    /// logged: if it is proposed, the check will report it.
+    fn cache_early_execution(
         &mut self,
         height: Height,
-        executed: Result<ExecutedBlock, ExecutionError>,
-        began: Instant,
+        outcome: Result<ExecutedBlock, ExecutionError>,
+        started_at: Instant,
     ) -> Result<(), EngineError> {
-        match executed {
+        match outcome {
             Ok(executed) => {
-                self.metrics.executed(began.elapsed());
-                self.keep(executed, began, false);
+                self.metrics.executed(started_at.elapsed());
+                self.cache_execution(executed, started_at, false);
             }
             Err(ExecutionError::State(error)) => return Err(error.into()),
             Err(error) => tracing::debug!(%height, %error, "an announced block was not executed"),
@@ -504,6 +545,8 @@ impl Worker {
         Ok(())
     }
 
+    /// Executes a proposed block unless it is cached, and sends the verdict to the runner. Sends
+    /// nothing if the chain has moved past `height`, or the check was cancelled in the queue.
     fn check(
         &mut self,
         (height, round): (Height, Round),
@@ -514,27 +557,39 @@ impl Worker {
         if self.next_height() != height || limit.control.is_cancelled() {
             return Ok(());
         }
-        self.rebase();
-        let began = Instant::now();
-        let known = self.executed.get(&B256::from(block.0));
-        let verdict = if let Some(known) = known.filter(|known| known.executed.bytes[..] == *bytes)
-        {
-            self.verdict_on(&known.executed, limit)
+        self.drop_stale_executions();
+
+        // The hash is computed from the header alone. Compare the bytes too, or a proposal with a
+        // cached header and another body would pass as valid.
+        let started_at = Instant::now();
+        let cached = self
+            .executed
+            .get(&B256::from(block.0))
+            .filter(|cached| cached.executed.bytes[..] == *bytes);
+
+        let verdict = if let Some(cached) = cached {
+            self.verdict_on_valid_block(&cached.executed, limit)
         } else {
-            match self.execute(bytes, limit) {
+            match self.execute_proposal(bytes, limit) {
                 Ok(executed) if executed.hash.0 != block.0 => {
-                    tracing::warn!(%height, %block, found = %executed.hash, "a proposed block does not match its hash");
+                    tracing::warn!(
+                        %height,
+                        %block,
+                        found = %executed.hash,
+                        "a proposed block does not match its hash"
+                    );
                     ExecutionVerdict::Invalid
                 }
                 Ok(executed) => {
-                    let verdict = self.verdict_on(&executed, limit);
+                    let verdict = self.verdict_on_valid_block(&executed, limit);
                     if verdict == ExecutionVerdict::Valid {
-                        self.keep(executed, began, false);
+                        self.cache_execution(executed, started_at, false);
                     }
                     verdict
                 }
+                // These two failures are this node's own, and say nothing about the block.
                 Err(ExecutionRefusal::State(error)) => return Err(error.into()),
-                Err(ExecutionRefusal::UnknownFork(why)) => return Err(why.into()),
+                Err(ExecutionRefusal::UnknownFork(fork)) => return Err(fork.into()),
                 Err(ExecutionRefusal::NotYet) => ExecutionVerdict::NotYet,
                 Err(reason) => {
                     tracing::warn!(%height, %block, %reason, "a proposed block is invalid");
@@ -542,7 +597,8 @@ impl Worker {
                 }
             }
         };
-        self.answer(Done::Checked {
+
+        self.send_output(Done::Checked {
             height,
             round,
             block,
@@ -551,22 +607,36 @@ impl Worker {
         Ok(())
     }
 
-    /// Withholds the prevote from a valid block that may not fit into the block log. A block with a quorum passes: the estimate has a
-    /// margin, and validators may have locked the block under release 0.1.
-    fn verdict_on(&self, executed: &ExecutedBlock, limit: &CheckLimit) -> ExecutionVerdict {
-        if limit.is_limited() && !executed.is_storable(self.chain.spec()) {
-            tracing::warn!(block = %executed.hash, "a proposed block has too many logs to be stored; not voting for it");
+    /// Returns the verdict on a block that executed without error. A block that may not fit into
+    /// the block log gets no prevote.
+    ///
+    /// A block that a quorum supports passes regardless: the estimate of its size has a margin, and
+    /// validators may have locked it under release 0.1.
+    fn verdict_on_valid_block(
+        &self,
+        executed: &ExecutedBlock,
+        limit: &CheckLimit,
+    ) -> ExecutionVerdict {
+        let lacks_quorum = limit.is_limited();
+        if lacks_quorum && !executed.is_storable(self.chain.spec()) {
+            tracing::warn!(
+                block = %executed.hash,
+                "a proposed block has too many logs to be stored; not voting for it"
+            );
             return ExecutionVerdict::NotYet;
         }
         ExecutionVerdict::Valid
     }
 
-    fn keep(&mut self, executed: ExecutedBlock, began: Instant, is_own: bool) {
-        if self.executed.len() >= EXECUTED_MAX {
+    /// Caches an executed block; `is_own` is set if this node built it for its own proposal. A full
+    /// cache evicts the block with the lowest hash, which is executed again if it is needed.
+    fn cache_execution(&mut self, executed: ExecutedBlock, started_at: Instant, is_own: bool) {
+        if self.executed.len() >= MAX_CACHED_EXECUTIONS {
             self.executed.pop_first();
         }
+
         let times = BlockTimes {
-            began,
+            began: started_at,
             executed: Instant::now(),
             is_own,
         };
@@ -574,30 +644,36 @@ impl Worker {
             .insert(executed.hash, Kept { executed, times });
     }
 
-    /// Drops the executed blocks whose basis is not that of the next block.
-    fn rebase(&mut self) {
+    /// Empties the cache if the tip or the epoch has changed since its blocks were executed.
+    fn drop_stale_executions(&mut self) {
         let tip = self.chain.tip();
-        let basis = Some(Basis {
+        let current_basis = Some(Basis {
             parent: tip.hash,
             record: tip.validators.record_hash(),
         });
-        if self.basis != basis {
-            self.basis = basis;
+        if self.basis != current_basis {
+            self.basis = current_basis;
             self.executed.clear();
         }
     }
 
-    /// Returns the latest time stamp that this node votes for by itself.
-    fn latest_timestamp(&self) -> u64 {
+    /// Returns the latest timestamp that this node accepts in a block without a quorum.
+    fn latest_accepted_timestamp(&self) -> u64 {
         timestamps::latest_accepted(unix_now_s(), self.chain.tip().header.timestamp)
     }
 
-    /// Executes a proposed block on top of the tip. The time stamp of one without a quorum must not be
-    /// ahead of this node's clock.
-    fn execute(&self, bytes: &[u8], limit: &CheckLimit) -> Result<ExecutedBlock, ExecutionRefusal> {
-        let latest = self.latest_timestamp();
+    /// Executes a proposed block on top of the tip. Unless a quorum supports the block, its
+    /// timestamp must not be too far ahead of this node's clock.
+    fn execute_proposal(
+        &self,
+        bytes: &[u8],
+        limit: &CheckLimit,
+    ) -> Result<ExecutedBlock, ExecutionRefusal> {
+        let latest = self.latest_accepted_timestamp();
         let header = peek_header(bytes)?;
-        if limit.is_limited() && header.timestamp > latest {
+
+        let lacks_quorum = limit.is_limited();
+        if lacks_quorum && header.timestamp > latest {
             self.metrics.proposal_ahead_of_clock();
             tracing::warn!(
                 height = header.number,
@@ -607,10 +683,11 @@ impl Worker {
             );
             return Err(ExecutionRefusal::NotYet);
         }
+
         self.execute_with(bytes, limit)
     }
 
-    /// Executes a block on top of the tip.
+    /// Executes a block on top of the tip, whatever this node's clock shows.
     fn execute_with(
         &self,
         bytes: &[u8],
@@ -619,20 +696,28 @@ impl Worker {
         Ok(self.execution(bytes, limit)??)
     }
 
+    /// Decodes a block and executes it on top of the tip. The outer error is that of decoding, and
+    /// the inner error that of the execution.
     fn execution(&self, bytes: &[u8], limit: &dyn TimeLimit) -> Execution {
-        let began = Instant::now();
-        let executed = self.chain.execute(self.txpool.decode_block(bytes)?, limit);
-        Ok(executed.inspect(|_| self.metrics.executed(began.elapsed())))
+        let started_at = Instant::now();
+        let block = self.txpool.decode_block(bytes)?;
+
+        let outcome = self.chain.execute(block, limit);
+        if outcome.is_ok() {
+            self.metrics.executed(started_at.elapsed());
+        }
+        Ok(outcome)
     }
 
-    /// Takes a block that was executed on the present tip for a vote.
+    /// Removes a block from the cache and returns it, if it was executed on the current tip.
     fn kept(&mut self, block: &B256) -> Option<Kept> {
-        self.rebase();
+        self.drop_stale_executions();
         self.executed.remove(block)
     }
 
-    /// The executed form of a block that is final: as it was executed for a vote, with the times of that, or executed now.
-    fn finalised(
+    /// Takes a decided block from the cache, with the times of its execution. If the block is not
+    /// cached, executes it now without a time limit.
+    fn take_cached_or_execute(
         &mut self,
         block: &B256,
         bytes: &[u8],
@@ -643,105 +728,137 @@ impl Worker {
         }
     }
 
+    /// Appends and publishes a block that votes have decided. Any failure is fatal, because the
+    /// block is final.
     fn commit(&mut self, certificate: CommitCertificate, bytes: &[u8]) -> Result<(), EngineError> {
-        let began = Instant::now();
-        if certificate.height != self.next_height() {
-            // Sync was first; the chain holds one block per height, and it must be this one.
-            let stored = self.chain.block(certificate.height)?;
-            return match stored {
-                Some(stored) if stored.hash.0 == certificate.block.0 => Ok(()),
-                _ => Err(EngineError::OtherBlock {
-                    block: certificate.block,
-                    height: certificate.height,
-                }),
+        let started_at = Instant::now();
+        let CommitCertificate {
+            height,
+            round,
+            block,
+            ..
+        } = certificate;
+
+        // Sync may have stored a block at this height first. That must be the same block.
+        if height != self.next_height() {
+            return match self.chain.block(height)? {
+                Some(stored) if stored.hash.0 == block.0 => Ok(()),
+                _ => Err(EngineError::OtherBlock { block, height }),
             };
         }
+
+        // If a record has ended the epoch that decided the block, the chain has forked.
         let in_force = self.chain.tip().validators.epoch();
         if certificate.epoch != in_force {
             return Err(EngineError::Conflict(ChainConflict::Epochs {
-                block: certificate.block,
-                height: certificate.height,
+                block,
+                height,
                 decided_by: certificate.epoch,
                 in_force,
             }));
         }
-        let (executed, times) = match self.finalised(&B256::from(certificate.block.0), bytes) {
-            Ok((executed, times)) if executed.hash.0 == certificate.block.0 => (executed, times),
-            Ok((executed, _)) => {
-                return Err(EngineError::OtherHash {
-                    decided: certificate.block,
-                    executed: executed.hash,
-                });
-            }
+
+        let (executed, times) = match self.take_cached_or_execute(&B256::from(block.0), bytes) {
+            Ok(execution) => execution,
             Err(ExecutionRefusal::NotYet) => return Err(EngineError::Interrupted),
-            Err(ExecutionRefusal::UnknownFork(why)) => return Err(why.into()),
-            Err(why) => {
+            Err(ExecutionRefusal::UnknownFork(fork)) => return Err(fork.into()),
+            Err(refusal) => {
                 return Err(EngineError::Decided {
-                    block: certificate.block,
-                    why: Box::new(why),
+                    block,
+                    why: Box::new(refusal),
                 });
             }
         };
-        let (height, round) = (certificate.height, certificate.round);
+        if executed.hash.0 != block.0 {
+            return Err(EngineError::OtherHash {
+                decided: block,
+                executed: executed.hash,
+            });
+        }
+
         self.metrics.decided_in(round.0);
         if round > Round(0) {
             tracing::info!(%height, %round, "a block needed more than one round");
         }
+
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate)?;
         self.has_decided = true;
         self.publish(&transactions, true)?;
+
         if let Some(times) = times {
             self.metrics.committed(times.began);
         }
         let hashes = transactions.iter().map(|tx| tx.hash().0);
-        self.metrics.spans().committed(hashes, times, began);
+        self.metrics.spans().committed(hashes, times, started_at);
         Ok(())
     }
 
-    /// Makes the appended blocks durable and visible, and notifies the pool and the engine.
-    fn publish(&mut self, mined: &[Tx], decided: bool) -> Result<(), EngineError> {
-        // Clients are quoted the next block's fee as soon as the head is visible.
+    /// Makes the appended blocks durable and visible, and notifies the txpool and the runner.
+    /// `mined` holds the transactions of those blocks.
+    fn publish(&mut self, mined: &[Tx], is_decided_by_votes: bool) -> Result<(), EngineError> {
+        // Clients are quoted the next block's fee as soon as the head is visible. Lower the
+        // txpool's floor before that, or it could refuse a transaction that pays the quoted fee.
         self.txpool
             .lower_floor(self.chain.params_above(&self.chain.tip()).base_fee_floor);
-        let began = Instant::now();
+
+        let started_at = Instant::now();
         self.chain.publish()?;
-        self.metrics.published(began.elapsed());
-        if self.chain.resume_replay()? {
+        self.metrics.published(started_at.elapsed());
+
+        // If a damaged block was just replaced, the block log may already hold the blocks above it.
+        // Executing those moves the head beyond the blocks that `mined` covers.
+        let has_head_jumped = self.chain.resume_replay()?;
+        if has_head_jumped {
             return self.jump();
         }
+
         let head = self.chain.head();
-        let commits = self.metrics.commits();
-        commits.published(Instant::now(), head.height(), mined.len());
+        let commit_meter = self.metrics.commits();
+        commit_meter.published(Instant::now(), head.height(), mined.len());
+
+        self.update_txpool(&head, mined)?;
+        self.send_output(Done::Head {
+            head,
+            decided: is_decided_by_votes,
+        });
+        Ok(())
+    }
+
+    /// Removes the mined transactions from the txpool, and gives it the rules for the block above
+    /// `head`.
+    fn update_txpool(&mut self, head: &Head, mined: &[Tx]) -> Result<(), EngineError> {
         let state = self
             .chain
             .state(head.height())
             .map_err(EngineError::NoState)?;
         self.txpool.follow_fork(self.chain.forks()?.in_force);
+
         let params = self.chain.params()?.at(head.height().next());
         let base_fee = base_fee_above(&self.chain);
-        let account = |address| sender_state(&params, &*state, address);
-        self.txpool.on_block(mined, &account, base_fee);
+        let read_sender = |address| sender_state(&params, &*state, address);
+        self.txpool.on_block(mined, &read_sender, base_fee);
         self.txpool.follow_params(params);
-        let roles = roles_hash(&params, &*state);
-        if roles != self.roles {
-            // An account that lost its role may have transactions in the pool.
-            self.txpool.on_jump(&account, base_fee);
-            self.roles = roles;
+
+        // After a change of roles, check every sender again: an account that has lost its role may
+        // still have transactions in the txpool.
+        let current_roles_hash = roles_hash(&params, &*state);
+        if current_roles_hash != self.roles {
+            self.txpool.on_jump(&read_sender, base_fee);
+            self.roles = current_roles_hash;
         }
-        self.answer(Done::Head { head, decided });
         Ok(())
     }
 }
 
-/// Base fee of the block above the head, wei.
+/// Returns the base fee of the block above the head, in wei.
 pub(crate) fn base_fee_above(chain: &Chain) -> u64 {
     let head = chain.head();
     next_base_fee(&head.header, &chain.params_above(&head))
 }
 
-/// Nonce, balance and role of an account, for the pool. An account that cannot be read is treated as
-/// empty; the failing store ends the process elsewhere.
+/// Returns the nonce, balance and role of an account, for the txpool. An account that cannot be
+/// read is treated as empty: if the store is failing, other code ends the process.
 pub(crate) fn sender_state(
     params: &ChainParams,
     state: &dyn FlatState,
@@ -761,7 +878,8 @@ pub(crate) fn sender_state(
     })
 }
 
-/// Returns the hash of the storage that holds the roles of accounts, where the chain has them. It changes when a role does.
+/// Returns the storage root of the permissions contract, which changes whenever an account's role
+/// does. Returns `None` on a chain without permissions.
 fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
     if !params.permissions {
         return None;
@@ -773,7 +891,7 @@ fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
 fn unix_now_s() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs())
+        .map_or(0, |since_epoch| since_epoch.as_secs())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_full_inbox_takes_small_messages_only() {
+fn an_exhausted_budget_admits_only_small_messages_until_bytes_are_released() {
     let budget = InboxBudget::new(1 << 20);
     let large = budget.charge(1 << 20).unwrap();
     assert!(budget.charge(FREE_BYTES + 1).is_none());

@@ -1,7 +1,18 @@
-//! Copies the state of a peer, so that a node that is far behind need not execute every block.
+//! State sync: downloads a peer's state, so that a node that is far behind need not execute every
+//! block.
 //!
-//! One peer serves one copy: each peer's checkpoints stand at other heights. When a peer lies, stalls or goes away, the next one
-//! is asked, from the beginning. After a restart the copy continues where it was, if the same peer still serves that state.
+//! A peer serves the state of one of its checkpoints. The block at that checkpoint is the *served
+//! block*. An *attempt* with one peer has these steps:
+//!
+//! 1. Ask the peer for its served block.
+//! 2. Prove that block by following the *epoch blocks*, each of which starts an epoch, from the
+//!    genesis on.
+//! 3. Download the state in *parts*, and verify each against the state root of the served block.
+//! 4. Make the engine adopt the state, which makes the served block the head.
+//!
+//! The whole state comes from one peer, because peers have checkpoints at different heights. If the
+//! peer lies, stalls or disconnects, the next peer is asked, from the beginning. After a restart,
+//! the download resumes if the same peer still serves the same state.
 
 mod session;
 
@@ -31,85 +42,89 @@ use self::session::Session;
 use super::{SourceError, Sources, trust::Trust};
 use crate::engine::Engine;
 
-/// Parts that are asked for or verified at a time, each on its own thread. A peer serves no more at once, and four cores verify
-/// faster than the store writes.
-const OPEN_PARTS: usize = 4;
-/// Time for which a node that was restarted waits for the peer whose state it was copying.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Limit on the parts that are being requested or verified, each on its own thread. A peer serves
+/// no more requests at once, and four cores verify parts faster than the store writes them.
+const MAX_PARTS_IN_FLIGHT: usize = 4;
+/// Time for which a restarted node waits for the peer of its interrupted download to connect.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Least speed of a peer, bytes a second: a tenth of what a slow line at home sends. A state of a gigabyte takes hours at this
-/// speed, while others wait to give it in minutes.
+/// Lowest acceptable speed of a peer, in bytes per second: a tenth of the upload speed of a slow
+/// home connection. At this speed a gigabyte takes hours, while other peers could send it in
+/// minutes.
 const MIN_SPEED: u64 = 64 << 10;
-/// Time over which the speed is measured: longer than any single answer takes, and than a busy peer declines requests.
+/// Period over which a peer's speed is measured. It is longer than any single answer takes, and
+/// longer than a busy peer declines requests.
 const SPEED_PERIOD: Duration = Duration::from_secs(30);
 
-/// When a node copies the state instead of executing the blocks that it lacks.
+/// Decides when a node uses state sync instead of executing the blocks that it lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncMode {
-    /// When that is faster, or when the blocks are not there any more.
+    /// Use state sync if it is faster, or if peers have pruned the missing blocks.
     #[default]
     Auto,
-    /// Never: every block since the genesis is executed.
+    /// Never use state sync: execute every block since the genesis.
     Full,
-    /// Whenever it is more than a few blocks behind.
+    /// Use state sync whenever the node is more than a few blocks behind.
     Snapshot,
 }
 
-/// Light blocks that a node without any executes in a second or less; further behind, it copies the state.
-const FRESH_LAG: u64 = 1_000;
-/// The same for a node with a state of its own, which only lacks what changed: ten to twenty seconds of execution.
-const LAG: u64 = 20_000;
+/// Lag at which a node without blocks uses state sync in [`SyncMode::Auto`]. This many nearly empty
+/// blocks take at most a second to execute.
+const NEW_NODE_LAG_BLOCKS: u64 = 1_000;
+/// Lag at which a node that has blocks uses state sync in [`SyncMode::Auto`]: ten to twenty seconds
+/// of execution. It is higher because such a node has a state, and lacks only the changes to it.
+const EXISTING_NODE_LAG_BLOCKS: u64 = 20_000;
 
 impl SyncMode {
-    /// Returns whether a node at `tip` copies the state of a chain that stands at `target`.
+    /// Returns whether a node at height `tip` is far enough behind `target` to use state sync.
     pub(super) fn copies(self, origin: Origin, tip: u64, target: u64) -> bool {
-        let least = match self {
+        let min_lag = match self {
             Self::Full => return false,
-            Self::Auto if tip == origin.height().0 => FRESH_LAG,
-            Self::Auto => LAG,
+            Self::Auto if tip == origin.height().0 => NEW_NODE_LAG_BLOCKS,
+            Self::Auto => EXISTING_NODE_LAG_BLOCKS,
             Self::Snapshot => super::state::LAG_AT_ONCE,
         };
-        target.saturating_sub(tip) >= least
+        target.saturating_sub(tip) >= min_lag
     }
 }
 
-/// Copies the state for one chain.
+/// Runs state sync for one chain.
 #[derive(Clone)]
 pub struct Copier {
-    /// The chain.
+    /// The chain that receives the state.
     pub chain: Chain,
-    /// Its writer.
+    /// The chain's writer, which adopts the downloaded state.
     pub engine: Engine,
-    /// When a state is copied.
+    /// Decides when state sync is used.
     pub mode: SyncMode,
-    /// What is known of the chain from others than the peers.
+    /// The newest known epoch and the operator's trusted block, which a peer's state must match.
     pub trust: Trust,
 }
 
-/// Why a peer gives no state.
+/// The reason why an attempt at state sync with one peer has failed.
 #[derive(Debug)]
 enum Failure {
-    /// The request failed; the network charged the peer if that was its fault.
+    /// A request failed. If the peer was at fault, the network has already charged it.
     Request(SourceError),
-    /// The peer does not serve this state, or not any more.
+    /// The peer does not serve this state, or no longer does.
     NotServed,
-    /// The peer serves no state above this node's own head.
+    /// The peer serves no state above this node's head.
     NotAhead,
-    /// The blocks between the one that the operator trusts and the one whose state is served are not those of one chain.
+    /// The served block does not descend from the operator's trusted block, which has this height.
     Untrusted(Height),
-    /// The state is of a block below the one that the operator trusts.
+    /// The served block is below the operator's trusted block, which has this height.
     BelowTrusted(Height),
-    /// The chain of the peer has another block 0, or the registry gave this node a wrong one.
+    /// The peer's chain has another genesis block, or the registry gave this node a wrong one.
     OtherGenesis,
-    /// This node is to end.
+    /// This node is shutting down.
     Stopped,
     /// The peer sends the state too slowly.
     Slow,
-    /// The answer cannot be used.
+    /// An answer does not decode, or is of the wrong kind.
     Unreadable,
-    /// The answer is wrong, or this node's disk failed.
+    /// An answer failed verification, or this node's disk failed.
     Copy(CopyFault),
-    /// A thread panicked.
+    /// A task of the attempt has panicked.
     Panic(JoinError),
 }
 
@@ -152,7 +167,7 @@ impl From<JoinError> for Failure {
 }
 
 impl Failure {
-    /// Returns whether the peer gave a wrong answer.
+    /// Returns whether the peer gave a wrong answer, for which it is charged.
     fn is_wrong(&self) -> bool {
         match self {
             Self::Copy(fault) => fault.is_peer_fault(),
@@ -161,252 +176,344 @@ impl Failure {
         }
     }
 
-    /// Returns whether other peers are the better choice for a while. One that serves no state may still have the blocks.
+    /// Returns whether sync should avoid the peer for a while. A peer that merely serves no state
+    /// is not avoided, because it may still serve blocks.
     fn is_strike(&self) -> bool {
         self.is_wrong() || matches!(self, Self::Request(_) | Self::Slow)
     }
 }
 
-/// The result of a copy.
+/// The result of trying state sync with a list of peers.
 #[derive(Debug, Default)]
 pub(crate) struct Copied {
-    /// The new height; `None` when no peer gave a state.
+    /// The new height of the chain. `None` if no peer delivered a state.
     pub(crate) tip: Option<Height>,
-    /// Peers that failed.
+    /// Peers that gave a wrong answer, did not answer, or were too slow.
     pub(crate) failed: Vec<PublicKey>,
 }
 
 impl Copier {
-    /// Copies the state from the first of these peers that gives it, and makes its block the head. When `stop` is
-    /// cancelled, what has arrived is saved.
+    /// Tries the peers in turn until one delivers its state, and makes the served block the head.
+    /// If `shutdown` is cancelled, saves what has been downloaded and returns.
     pub(super) async fn run(
         self,
         sources: Sources,
         peers: Vec<PublicKey>,
         progress: watch::Sender<Option<Progress>>,
-        stop: CancellationToken,
+        shutdown: CancellationToken,
     ) -> Copied {
-        let mut result = Copied::default();
+        // Look for a download that a restart has interrupted, so that its peer is preferred.
         let chain = self.chain.clone();
-        let unfinished = tokio::task::spawn_blocking(move || chain.state_sync().unfinished_copy());
-        let unfinished = unfinished.await.ok().flatten();
-        let prepared = self.choose(&sources, peers, unfinished.as_ref());
-        let peers = stop.run_until_cancelled(prepared).await;
-        for peer in peers.unwrap_or_default() {
+        let lookup = tokio::task::spawn_blocking(move || chain.state_sync().unfinished_copy());
+        let unfinished = lookup.await.ok().flatten();
+
+        let ordered_peers = shutdown
+            .run_until_cancelled(peers_to_try(&sources, peers, unfinished.as_ref()))
+            .await
+            .unwrap_or_default();
+
+        let mut outcome = Copied::default();
+        for peer in ordered_peers {
             let session = Session::new(sources.clone(), peer);
             tracing::info!(peer = %session.source, "this node is far behind: starting state sync");
-            let begun = Instant::now();
-            let outcome = self.copy(&session, unfinished, &progress, &stop).await;
-            let copied = progress.send_replace(None).unwrap_or_default();
-            match outcome {
+
+            let started_at = Instant::now();
+            let result = self
+                .attempt(&session, unfinished, &progress, &shutdown)
+                .await;
+            let downloaded = progress.send_replace(None).unwrap_or_default();
+
+            match result {
                 Ok(height) => {
-                    let (accounts, slots) = (copied.accounts, copied.slots);
-                    let seconds = begun.elapsed().as_secs_f64();
-                    tracing::info!(peer = %session.source, %height, accounts, slots, seconds, "state sync from the peer finished");
-                    result.tip = Some(height);
-                    return result;
+                    let seconds = started_at.elapsed().as_secs_f64();
+                    tracing::info!(
+                        peer = %session.source,
+                        %height,
+                        accounts = downloaded.accounts,
+                        slots = downloaded.slots,
+                        seconds,
+                        "state sync from the peer finished"
+                    );
+                    outcome.tip = Some(height);
+                    return outcome;
                 }
-                Err(Failure::Stopped) => return result,
+                Err(Failure::Stopped) => return outcome,
                 Err(failure) => {
-                    tracing::warn!(peer = %session.source, "state sync from a peer failed: {failure}");
+                    tracing::warn!(
+                        peer = %session.source,
+                        "state sync from a peer failed: {failure}"
+                    );
                     if failure.is_wrong() {
                         session.source.charge(Fault::InvalidBlock);
                     }
                     if failure.is_strike() {
-                        result.failed.push(peer);
+                        outcome.failed.push(peer);
                     }
                 }
             }
         }
-        result
+        outcome
     }
 
-    /// Returns the peers in the order in which they are asked. The one whose state was being copied may connect a moment after
-    /// the others.
-    async fn choose(
-        &self,
-        sources: &Sources,
-        mut peers: Vec<PublicKey>,
-        unfinished: Option<&UnfinishedCopy>,
-    ) -> Vec<PublicKey> {
-        let former = unfinished.and_then(|copy| copy.peer);
-        if let Some(former) = former.filter(|former| !peers.contains(former))
-            && timeout(RETURN_TIMEOUT, sources.wait_for(former)).await == Ok(true)
-        {
-            peers.push(former);
-        }
-        in_order(peers, &|key| sources.epoch_of(key), former)
-    }
-
-    async fn copy(
+    /// Downloads and adopts the state of one peer. Returns the new height of the chain.
+    async fn attempt(
         &self,
         session: &Session,
         unfinished: Option<UnfinishedCopy>,
         progress: &watch::Sender<Option<Progress>>,
-        stop: &CancellationToken,
+        shutdown: &CancellationToken,
     ) -> Result<Height, Failure> {
-        let former = unfinished.filter(|copy| copy.peer.is_none_or(|peer| peer == session.peer));
-        let opened = self.open(session, former.map(|copy| copy.height));
-        let opened = stop.run_until_cancelled(opened).await;
-        let copy = opened.ok_or(Failure::Stopped)??;
-        let copy = fetch(copy, session, progress, stop).await?;
+        // Try to resume an interrupted download, unless it came from another peer.
+        let resume_height = unfinished
+            .filter(|download| download.peer.is_none_or(|peer| peer == session.peer))
+            .map(|download| download.height);
+        let download = shutdown
+            .run_until_cancelled(self.prepare_download(session, resume_height))
+            .await
+            .ok_or(Failure::Stopped)??;
+
+        let complete_state = download_parts(download, session, progress, shutdown).await?;
+
         let engine = self.engine.clone();
-        let adopted = tokio::task::spawn_blocking(move || engine.adopt(copy)).await?;
-        adopted.ok_or(Failure::NotServed)
+        let new_tip = tokio::task::spawn_blocking(move || engine.adopt(complete_state)).await?;
+        new_tip.ok_or(Failure::NotServed)
     }
 
-    /// Finds out which state the peer serves, verifies its block, and opens the store of the copy.
-    async fn open(&self, session: &Session, former: Option<Height>) -> Result<StateCopy, Failure> {
-        let trusted = self.trust.epoch().await;
-        let head = session.head(self.chain.spec(), former, trusted).await?;
-        let height = head.proof.height();
-        self.check_own(session, height).await?;
+    /// Asks the peer which state it serves, verifies the served block, and opens the store into
+    /// which the state is downloaded.
+    async fn prepare_download(
+        &self,
+        session: &Session,
+        resume_height: Option<Height>,
+    ) -> Result<StateCopy, Failure> {
+        let trusted_epoch = self.trust.epoch().await;
+        let served_block = session
+            .head(self.chain.spec(), resume_height, trusted_epoch)
+            .await?;
+        let served_height = served_block.proof.height();
+
+        // Check that the served block is final, and belongs to this node's chain.
+        self.check_against_own_head(session, served_height).await?;
         if self.chain.lacks_state() {
             session.check_genesis(self.chain.spec()).await?;
         }
-        let walk = self.walk(session, &head, trusted).await?;
-        let receipts = session.receipts(height).await?;
-        let of_head = receipts
+        let walk = self
+            .follow_epochs(session, &served_block, trusted_epoch)
+            .await?;
+
+        // This node will not execute the served block, so fetch its receipts, and the reasons why
+        // its transactions failed.
+        let receipts = session.receipts(served_height).await?;
+        let receipts_by_height = receipts
             .iter()
-            .map(|receipts| (height, receipts.clone()))
+            .map(|receipts| (served_height, receipts.clone()))
             .collect();
-        let failures =
-            super::failures::fetch(&self.chain, &session.sources, &session.source, of_head)
-                .await
-                .map_err(Failure::Request)?;
-        let copy = tokio::task::spawn_blocking(move || walk.copy(&head, receipts.as_ref()));
-        let mut copy = copy.await??;
-        if let Some(encoded) = failures.get(&height) {
-            copy.add_failures(encoded);
+        let failures = super::failures::fetch(
+            &self.chain,
+            &session.sources,
+            &session.source,
+            receipts_by_height,
+        )
+        .await
+        .map_err(Failure::Request)?;
+
+        let open_task =
+            tokio::task::spawn_blocking(move || walk.copy(&served_block, receipts.as_ref()));
+        let mut download = open_task.await??;
+        if let Some(encoded) = failures.get(&served_height) {
+            download.add_failures(encoded);
         }
-        self.trust.shown(copy.epoch());
-        Ok(copy)
+
+        // The epoch is now proven. Even if this attempt fails, no older epoch is accepted later.
+        self.trust.shown(download.epoch());
+        Ok(download)
     }
 
-    /// Checks that the peer has this node's last block, too: no block that begins an epoch need stand above a fork.
-    async fn check_own(&self, session: &Session, served: Height) -> Result<(), Failure> {
-        let own = self.chain.head();
-        let height = own.height();
-        if height >= served {
+    /// Checks that the served block is above this node's head, and that the peer has the same block
+    /// at the height of that head. Following the epoch blocks would miss a fork after the last one.
+    async fn check_against_own_head(
+        &self,
+        session: &Session,
+        served_height: Height,
+    ) -> Result<(), Failure> {
+        let own_head = self.chain.head();
+        let own_height = own_head.height();
+        if own_height >= served_height {
             return Err(Failure::NotAhead);
         }
-        if height == self.chain.origin().height() {
+
+        let has_no_blocks = own_height == self.chain.origin().height();
+        if has_no_blocks {
             return Ok(());
         }
-        let blocks = session.blocks(height, 1).await?;
-        match blocks.first() {
-            Some(found) if !Lineage::new(height, own.hash).ends_with(&found.block) => {
-                Err(CopyFault::OtherChain(height).into())
-            }
-            // A peer that has dropped the block cannot show it.
-            _ => Ok(()),
-        }
-    }
 
-    /// Checks that the block whose state is served stands above the one that the operator trusts, by all blocks between them.
-    async fn check_trusted(&self, session: &Session, head: &RawBlock) -> Result<(), Failure> {
-        // A chain that has passed the block is a later anchor, and the blocks since then may be pruned, or millions.
-        let own = self.chain.head().height();
-        let Some(trusted) = self.trust.block().filter(|trusted| own <= trusted.height) else {
+        let peer_blocks = session.blocks(own_height, 1).await?;
+        let Some(peer_block) = peer_blocks.first() else {
+            // The peer has pruned the block, so there is nothing to compare.
             return Ok(());
         };
-        let served = head.proof.height();
-        if served < trusted.height {
+        if !Lineage::new(own_height, own_head.hash).ends_with(&peer_block.block) {
+            return Err(CopyFault::OtherChain(own_height).into());
+        }
+        Ok(())
+    }
+
+    /// Checks that the served block descends from the operator's trusted block, by fetching all
+    /// blocks between the two and following their parent hashes.
+    async fn check_against_trusted_block(
+        &self,
+        session: &Session,
+        served_block: &RawBlock,
+    ) -> Result<(), Failure> {
+        let own_height = self.chain.head().height();
+        let Some(trusted) = self.trust.block() else {
+            return Ok(());
+        };
+
+        // Once this node's chain has passed the trusted block, its own head is the better
+        // reference. The blocks since the trusted block may be pruned, or may number millions.
+        if own_height > trusted.height {
+            return Ok(());
+        }
+
+        let served_height = served_block.proof.height();
+        if served_height < trusted.height {
             return Err(Failure::BelowTrusted(trusted.height));
         }
+
         let mut lineage = Lineage::new(trusted.height, trusted.hash);
         let mut speed = Speed::of(session);
-        while lineage.height() < served {
+        while lineage.height() < served_height {
             speed.check(session)?;
-            let (next, left) = (lineage.height().next(), served.0 - lineage.height().0);
-            let count = left.min(MAX_SYNC_BLOCKS as u64);
-            let blocks = session.blocks(next, count as u32).await?;
+
+            let next_height = lineage.height().next();
+            let remaining_blocks = served_height.0 - lineage.height().0;
+            let count = remaining_blocks.min(MAX_SYNC_BLOCKS as u64);
+            let blocks = session.blocks(next_height, count as u32).await?;
             if blocks.is_empty() {
                 return Err(Failure::NotServed);
             }
-            let followed = tokio::task::spawn_blocking(move || {
-                let mut blocks = blocks.iter();
-                let follow = blocks.all(|block| lineage.follow(&block.block));
-                follow.then_some(lineage)
+
+            let extended = tokio::task::spawn_blocking(move || {
+                let is_unbroken = blocks.iter().all(|block| lineage.follow(&block.block));
+                is_unbroken.then_some(lineage)
             });
-            lineage = followed.await?.ok_or(Failure::Untrusted(trusted.height))?;
-            // The peer stops serving a state that nobody asks for.
-            session.ask(&SnapshotRequest::Head(Some(served))).await?;
+            lineage = extended.await?.ok_or(Failure::Untrusted(trusted.height))?;
+
+            // Keep the state available: a peer stops serving a state that is no longer requested.
+            let keep_alive = SnapshotRequest::Head(Some(served_height));
+            session.ask(&keep_alive).await?;
         }
-        match lineage.ends_with(&head.block) {
-            true => Ok(()),
-            false => Err(Failure::Untrusted(trusted.height)),
+
+        if !lineage.ends_with(&served_block.block) {
+            return Err(Failure::Untrusted(trusted.height));
         }
+        Ok(())
     }
 
-    /// Follows the epochs up to the block whose state is served. First nothing is written: blocks that only old keys have signed
-    /// would stay in the log, and the node would not vote before it stood above them.
-    async fn walk(
+    /// Proves the served block by following the epoch blocks up to it, and stores the epoch blocks.
+    ///
+    /// The epoch blocks are fetched twice, and the first pass writes nothing. Otherwise blocks that
+    /// were forged with the keys of an old epoch would stay in the log, and this node would not
+    /// vote until its chain had passed them.
+    async fn follow_epochs(
         &self,
         session: &Session,
-        head: &RawBlock,
-        trusted: Epoch,
+        served_block: &RawBlock,
+        trusted_epoch: Epoch,
     ) -> Result<EpochWalk, Failure> {
-        let (served, raw) = (head.proof.height(), head.clone());
-        // A peer could serve every block of the chain here, one by one.
+        let served_height = served_block.proof.height();
+        let last_block = served_block.clone();
+
+        // Watch the speed here too: a peer could stall by sending every block of the chain, one at
+        // a time.
         let mut speed = Speed::of(session);
+
+        // First pass: verify the epoch blocks, and then the served block.
         let mut survey = EpochSurvey::new(self.chain.spec().clone());
-        while let Some(blocks) = session.epochs(served, survey.height()).await? {
+        while let Some(blocks) = session.epochs(served_height, survey.height()).await? {
             speed.check(session)?;
-            let followed = tokio::task::spawn_blocking(move || {
-                let mut blocks = blocks.iter();
-                blocks.try_for_each(|block| survey.follow(block))?;
+            let verify_task = tokio::task::spawn_blocking(move || {
+                for block in &blocks {
+                    survey.follow(block)?;
+                }
                 Ok::<_, CopyFault>(survey)
             });
-            survey = followed.await??;
+            survey = verify_task.await??;
         }
-        let ended = tokio::task::spawn_blocking(move || survey.end_at(&raw));
-        let (found, blocks) = ended.await?.map_err(CopyFault::from)?;
-        if found < trusted {
-            let height = served;
+        let verify_task = tokio::task::spawn_blocking(move || survey.end_at(&last_block));
+        let (proven_epoch, epoch_block_hashes) = verify_task.await?.map_err(CopyFault::from)?;
+
+        if proven_epoch < trusted_epoch {
             return Err(Failure::Copy(CopyFault::OldEpoch {
-                height,
-                found,
-                trusted,
+                height: served_height,
+                found: proven_epoch,
+                trusted: trusted_epoch,
             }));
         }
-        // Only now is the served height proven. Before, a peer could send unsigned headers without end.
-        self.check_trusted(session, head).await?;
-        let mut walk = EpochWalk::new(self.chain.clone()).through(blocks);
-        while let Some(blocks) = session.epochs(served, walk.height()).await? {
+
+        // This check fetches blocks up to the served height, so that height must be proven first.
+        // Otherwise a peer could send unsigned headers without end.
+        self.check_against_trusted_block(session, served_block)
+            .await?;
+
+        // Second pass: store the epoch blocks, accepting only those that the first pass has seen.
+        let mut walk = EpochWalk::new(self.chain.clone()).through(epoch_block_hashes);
+        while let Some(blocks) = session.epochs(served_height, walk.height()).await? {
             speed.check(session)?;
-            let followed = tokio::task::spawn_blocking(move || {
-                let mut blocks = blocks.iter();
-                blocks.try_for_each(|block| walk.follow(block))?;
+            let store_task = tokio::task::spawn_blocking(move || {
+                for block in &blocks {
+                    walk.follow(block)?;
+                }
                 Ok::<_, CopyFault>(walk)
             });
-            walk = followed.await??;
+            walk = store_task.await??;
         }
-        Ok(walk.of_peer(session.peer, trusted))
+        Ok(walk.of_peer(session.peer, trusted_epoch))
     }
 }
 
-/// Returns peers in the order in which they are asked for their state: those of the newest epoch first, among them the one
-/// whose state was being copied. An epoch that a peer only claims is found out with its first blocks.
+/// Returns the peers to ask for their state, in order. The peer of an interrupted download is
+/// added if it connects in time: after a restart, it may connect a moment later than the others.
+async fn peers_to_try(
+    sources: &Sources,
+    mut peers: Vec<PublicKey>,
+    unfinished: Option<&UnfinishedCopy>,
+) -> Vec<PublicKey> {
+    let previous_peer = unfinished.and_then(|download| download.peer);
+    if let Some(previous_peer) = previous_peer
+        && !peers.contains(&previous_peer)
+        && timeout(RECONNECT_TIMEOUT, sources.wait_for(previous_peer)).await == Ok(true)
+    {
+        peers.push(previous_peer);
+    }
+
+    in_order(peers, &|key| sources.epoch_of(key), previous_peer)
+}
+
+/// Sorts peers by the epoch that they report, newest first. Within an epoch, the peer of an
+/// interrupted download comes first. A peer that lies about its epoch is exposed by its first
+/// blocks.
 fn in_order(
     mut peers: Vec<PublicKey>,
-    epoch: &dyn Fn(&PublicKey) -> Epoch,
-    former: Option<PublicKey>,
+    reported_epoch: &dyn Fn(&PublicKey) -> Epoch,
+    previous_peer: Option<PublicKey>,
 ) -> Vec<PublicKey> {
-    peers.sort_by_cached_key(|key| (Reverse(epoch(key)), Some(*key) != former));
+    peers.sort_by_cached_key(|key| (Reverse(reported_epoch(key)), Some(*key) != previous_peer));
     peers
 }
 
-/// Measures how fast a peer sends.
+/// Detects a peer that sends too little within a [`SPEED_PERIOD`].
 #[derive(Debug)]
 struct Speed {
+    /// When the current period started.
     since: Instant,
-    /// Bytes that had arrived by then.
+    /// Bytes that the session had received when the current period started.
     before: u64,
 }
 
 impl Speed {
-    /// Starts to measure.
+    /// Starts the first period.
     fn of(session: &Session) -> Self {
         Self {
             since: Instant::now(),
@@ -416,97 +523,117 @@ impl Speed {
 
     /// Fails if the peer is too slow.
     fn check(&mut self, session: &Session) -> Result<(), Failure> {
-        match self.is_too_low(Instant::now(), session.received()) {
-            true => Err(Failure::Slow),
-            false => Ok(()),
+        if self.is_too_low(Instant::now(), session.received()) {
+            return Err(Failure::Slow);
         }
+        Ok(())
     }
 
-    /// Returns whether the peer is too slow; `received` is what has arrived since the copy began.
-    fn is_too_low(&mut self, now: Instant, received: u64) -> bool {
+    /// Returns whether a period has ended in which the peer sent too little. If a period has ended,
+    /// starts the next one. `total_bytes` is all that the session has received.
+    fn is_too_low(&mut self, now: Instant, total_bytes: u64) -> bool {
         if now.saturating_duration_since(self.since) < SPEED_PERIOD {
             return false;
         }
-        let arrived = received - self.before;
-        (self.since, self.before) = (now, received);
-        arrived < MIN_SPEED * SPEED_PERIOD.as_secs()
+
+        let bytes_in_period = total_bytes - self.before;
+        self.since = now;
+        self.before = total_bytes;
+        bytes_in_period < MIN_SPEED * SPEED_PERIOD.as_secs()
     }
 }
 
-/// Fetches and writes all parts of a state. What has arrived is saved when `stop` is cancelled.
-async fn fetch(
-    mut copy: StateCopy,
+/// Fetches, verifies and stores all missing parts of a state.
+///
+/// If the peer fails or `shutdown` is cancelled, the parts that have arrived are saved, so that a
+/// later attempt can resume the download.
+async fn download_parts(
+    mut download: StateCopy,
     session: &Session,
     progress: &watch::Sender<Option<Progress>>,
-    stop: &CancellationToken,
+    shutdown: &CancellationToken,
 ) -> Result<StateCopy, Failure> {
-    let head = copy.height();
+    let served_height = download.height();
     let mut speed = Speed::of(session);
-    let mut open = JoinSet::new();
+    let mut parts_in_flight = JoinSet::new();
+
     loop {
-        while open.len() < OPEN_PARTS
-            && let Some(check) = copy.next_check()
+        while parts_in_flight.len() < MAX_PARTS_IN_FLIGHT
+            && let Some(check) = download.next_check()
         {
-            open.spawn(fetch_part(session.clone(), head, check));
+            parts_in_flight.spawn(fetch_part(session.clone(), served_height, check));
         }
-        let Some(ended) = stop.run_until_cancelled(open.join_next()).await else {
-            save(copy).await?;
+
+        let Some(next_joined) = shutdown
+            .run_until_cancelled(parts_in_flight.join_next())
+            .await
+        else {
+            save_download(download).await?;
             return Err(Failure::Stopped);
         };
-        let Some(ended) = ended else {
+        let Some(joined) = next_joined else {
+            // No part is in flight and none is left to request, so the state is complete.
             break;
         };
-        let part = match ended? {
+        let part = match joined? {
             Ok(part) => part,
             Err(failure) => {
-                // What has arrived is kept for the next attempt.
-                save(copy).await?;
+                save_download(download).await?;
                 return Err(failure);
             }
         };
-        let taken = tokio::task::spawn_blocking(move || {
-            copy.accept(part)?;
-            Ok::<_, CopyFault>(copy)
+
+        let store_task = tokio::task::spawn_blocking(move || {
+            download.accept(part)?;
+            Ok::<_, CopyFault>(download)
         });
-        copy = taken.await??;
-        progress.send_replace(Some(copy.progress()));
-        if speed.check(session).is_err() && !copy.is_complete() {
-            // Where no other peer gives a state, this one goes on later.
-            save(copy).await?;
+        download = store_task.await??;
+        progress.send_replace(Some(download.progress()));
+
+        // Give up on a slow peer, but save the download. It is resumed later if no other peer
+        // serves a state.
+        if speed.check(session).is_err() && !download.is_complete() {
+            save_download(download).await?;
             return Err(Failure::Slow);
         }
     }
-    Ok(copy)
+    Ok(download)
 }
 
-/// Asks for one part of the state at `head`, and verifies it on a blocking thread.
+/// Requests one part of the state at `served_height`, and verifies it on a blocking thread.
 async fn fetch_part(
     session: Session,
-    head: Height,
+    served_height: Height,
     check: PartCheck,
 ) -> Result<VerifiedPart, Failure> {
-    let part = check.request().clone();
-    let SnapshotAnswer::Part(part) = session.ask(&SnapshotRequest::Part { head, part }).await?
-    else {
+    let request = SnapshotRequest::Part {
+        head: served_height,
+        part: check.request().clone(),
+    };
+    let SnapshotAnswer::Part(part) = session.ask(&request).await? else {
         return Err(Failure::Unreadable);
     };
-    let verified = tokio::task::spawn_blocking(move || check.verify(part));
-    Ok(verified.await?.map_err(CopyFault::from)?)
+
+    let verify_task = tokio::task::spawn_blocking(move || check.verify(part));
+    Ok(verify_task.await?.map_err(CopyFault::from)?)
 }
 
-async fn save(mut copy: StateCopy) -> Result<(), Failure> {
-    let saved = tokio::task::spawn_blocking(move || copy.save());
-    Ok(saved.await?.map_err(CopyFault::from)?)
+/// Makes the parts that have arrived durable, and closes the download.
+async fn save_download(mut download: StateCopy) -> Result<(), Failure> {
+    let save_task = tokio::task::spawn_blocking(move || download.save());
+    Ok(save_task.await?.map_err(CopyFault::from)?)
 }
 
-/// Answers a peer that copies this node's state, from bytes to bytes; `None` when it has to ask elsewhere.
+/// Returns the encoded answer to a peer's encoded state sync request, or `None` if the peer has to
+/// ask elsewhere.
 pub fn serve(chain: &Chain, request: &[u8], requester: Requester) -> Option<Bytes> {
     let request = SnapshotRequest::try_from_slice(request).ok()?;
     match serve_snapshot(chain, &request, requester) {
-        Ok(answer) => {
-            let answer = borsh::to_vec(&answer?).expect("writing to a Vec does not fail");
-            Some(answer.into())
+        Ok(Some(answer)) => {
+            let encoded = borsh::to_vec(&answer).expect("writing to a Vec does not fail");
+            Some(encoded.into())
         }
+        Ok(None) => None,
         Err(error) => {
             tracing::warn!(%error, "cannot read the state that a peer requested");
             None

@@ -1,7 +1,8 @@
 //! Fetches the [failures](axolotl_ledger::failures) of blocks that this node did not execute.
 //!
-//! Nothing proves them, so validators are asked before other peers. A peer lacks those of the blocks that it stored under an earlier
-//! release.
+//! The *failures* of a block say why its failed transactions failed. No header commits to them, so
+//! they cannot be verified, and validators are asked before other peers. A peer lacks the failures
+//! of the blocks that it stored while it ran an earlier release.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,13 +16,14 @@ use axolotl_storage::block_log::{decode_receipts, failed_count};
 use super::{Source, SourceError, Sources, repeat_declined};
 
 const _: () = assert!(MAX_FAILURE_BLOCKS * size_of::<Height>() < MAX_SYNC_REQUEST_BYTES);
-/// Most peers that are asked beside the source: nobody has the failures of blocks from before an upgrade.
+/// Limit on the peers that are asked besides the source of the blocks. Asking all peers could be
+/// futile: no node has the failures of blocks from before an upgrade.
 const MAX_OTHER_PEERS: usize = 4;
 
-/// Adds their failures to blocks that `source` gave.
+/// Fetches the failures of blocks that came from `source`, and adds them to those blocks.
 ///
 /// # Errors
-/// When some are missing and `source` did not answer. It may have them.
+/// If some failures are still missing and `source`, which may have them, did not answer.
 pub async fn add_failures(
     chain: &Chain,
     sources: &Sources,
@@ -31,92 +33,116 @@ pub async fn add_failures(
     let receipts = blocks
         .iter()
         .filter_map(|block| Some((block.proof.height(), block.receipts.clone()?)));
-    let mut found = fetch(chain, sources, source, receipts.collect()).await?;
+    let mut failures_by_height = fetch(chain, sources, source, receipts.collect()).await?;
+
     for block in blocks {
-        block.failures = found.remove(&block.proof.height());
+        block.failures = failures_by_height.remove(&block.proof.height());
     }
     Ok(())
 }
 
-/// Returns the failures that peers know of the blocks with these stored receipts.
+/// Returns the encoded failures of blocks, as far as `source` or other peers have them. The blocks
+/// are given by their heights and stored receipts.
+///
+/// # Errors
+/// As [`add_failures`].
 pub(super) async fn fetch(
     chain: &Chain,
     sources: &Sources,
     source: &Arc<dyn Source>,
-    receipts: Vec<(Height, Bytes)>,
+    receipts_by_height: Vec<(Height, Bytes)>,
 ) -> Result<BTreeMap<Height, Vec<u8>>, SourceError> {
     let mut search = Search::default();
-    for (height, receipts) in receipts {
+    for (height, receipts) in receipts_by_height {
         if failed_count(&receipts) > 0 {
             search.wanted.insert(height, receipts);
         }
+        // Scanning the receipts of many blocks must not starve other tasks.
         tokio::task::yield_now().await;
     }
+
+    // Choose a few other peers to ask, validators first.
     let head = chain.head();
-    let is_validator = |source: &Arc<dyn Source>| {
-        source
+    let mut other_peers = sources.connected();
+    other_peers.retain(|peer| Some(*peer) != source.peer());
+    other_peers.sort_by_key(|peer| !head.validators.contains(peer));
+    other_peers.truncate(MAX_OTHER_PEERS);
+    let mut candidates: Vec<_> = other_peers
+        .into_iter()
+        .map(|peer| sources.peer(peer))
+        .collect();
+
+    // Ask the source of the blocks first if it is a validator, or if it is not a peer, in which
+    // case the registry vouches for it. Otherwise ask it right after the validators.
+    let is_validator = |candidate: &Arc<dyn Source>| {
+        candidate
             .peer()
             .is_some_and(|peer| head.validators.contains(&peer))
     };
-    let mut peers = sources.connected();
-    peers.retain(|peer| Some(*peer) != source.peer());
-    peers.sort_by_key(|peer| !head.validators.contains(peer));
-    peers.truncate(MAX_OTHER_PEERS);
-    let mut asked: Vec<_> = peers.into_iter().map(|peer| sources.peer(peer)).collect();
-    // The registry vouches for a source that is not a peer.
-    let place = if is_validator(source) || source.peer().is_none() {
+    let source_index = if is_validator(source) || source.peer().is_none() {
         0
     } else {
-        asked.partition_point(is_validator)
+        candidates.partition_point(is_validator)
     };
-    asked.insert(place, Arc::clone(source));
-    let mut of_source = Ok(());
-    for (index, asked) in asked.iter().enumerate() {
-        let outcome = search.ask(&**asked).await;
+    candidates.insert(source_index, Arc::clone(source));
+
+    // Only an error of the source of the blocks is reported. The other peers are best effort.
+    let mut source_result = Ok(());
+    for (index, candidate) in candidates.iter().enumerate() {
+        let result = search.request_missing(&**candidate).await;
         if search.wanted.is_empty() {
             return Ok(search.found);
         }
-        if index == place {
-            of_source = outcome;
+        if index == source_index {
+            source_result = result;
         }
     }
-    of_source.map(|()| search.found)
+    source_result?;
+    Ok(search.found)
 }
 
+/// The progress of collecting the failures of some blocks from several sources.
 #[derive(Default)]
 struct Search {
-    /// Stored receipts of the blocks whose failures are missing.
+    /// The stored receipts of the blocks whose failures are still missing.
     wanted: BTreeMap<Height, Bytes>,
+    /// The encoded failures that have arrived.
     found: BTreeMap<Height, Vec<u8>>,
 }
 
 impl Search {
-    async fn ask(&mut self, source: &dyn Source) -> Result<(), SourceError> {
-        let mut next = Height(0);
+    /// Asks one source for all failures that are still missing, in order of height.
+    async fn request_missing(&mut self, source: &dyn Source) -> Result<(), SourceError> {
+        let mut next_height = Height(0);
         loop {
             let heights: Vec<Height> = self
                 .wanted
-                .range(next..)
+                .range(next_height..)
                 .map(|(height, _)| *height)
                 .take(MAX_FAILURE_BLOCKS)
                 .collect();
             if heights.is_empty() {
                 return Ok(());
             }
+
             let request = borsh::to_vec(&SnapshotRequest::Failures(heights.clone()))
                 .expect("writing to a Vec does not fail");
             let answer = repeat_declined(|| source.state(request.clone().into())).await?;
-            let answers = match answer.and_then(|bytes| borsh::from_slice(&bytes).ok()) {
-                Some(SnapshotAnswer::Failures(answers)) if !answers.is_empty() => answers,
+            let block_failures = match answer.and_then(|bytes| borsh::from_slice(&bytes).ok()) {
+                Some(SnapshotAnswer::Failures(list)) if !list.is_empty() => list,
+                // The source runs a release that serves no failures, or its answer is unusable.
                 _ => return Ok(()),
             };
-            for (height, encoded) in heights.into_iter().zip(answers) {
-                next = height.next();
-                let fits = |encoded: &Vec<u8>| {
+
+            // The answer may cover only the first heights. The next request asks for the others.
+            for (height, encoded) in heights.into_iter().zip(block_failures) {
+                next_height = height.next();
+
+                let matches_receipts = |encoded: &Vec<u8>| {
                     decode_receipts(&self.wanted[&height])
                         .is_ok_and(|mut receipts| failures::attach(&mut receipts, encoded))
                 };
-                if let Some(encoded) = encoded.filter(fits) {
+                if let Some(encoded) = encoded.filter(matches_receipts) {
                     self.wanted.remove(&height);
                     self.found.insert(height, encoded);
                 }

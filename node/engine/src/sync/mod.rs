@@ -1,26 +1,33 @@
 //! Block sync: catches up with peers, and serves blocks to them.
 //!
-//! [`state`] is pure: its inputs are the claims and answers of peers and the height of the chain; it
-//! decides which blocks to request from which peer, which to apply, and which peers to charge.
-//! [`runner`] performs these actions: it asks [sources](Source), applies on a blocking thread, and
-//! serves blocks.
+//! The *tip* is the height of this node's chain. A *range* is a run of consecutive blocks that one
+//! request asks for. To *charge* a peer is to report its fault to the network, which may ban it.
+//!
+//! [`SyncState`](state::SyncState) is a pure state machine. Its inputs are the statuses and answers
+//! of peers, and the tip. It decides which blocks to request from which peer, which to apply, and
+//! which peers to charge. The [`runner`] performs these actions: it sends requests to
+//! [sources](Source), and applies blocks on a blocking thread. It also serves blocks to peers.
 //!
 //! ```text
-//!  statuses, Behind, Committed ─► state ─► Request ─► source ─► Answer ─► state ─► Apply ─► Applier
+//!  statuses, heights from consensus ─► machine ─► request ─► source
+//!                                                              │
+//!                         Applier ◄─ apply ◄─ machine ◄─ answer
 //! ```
 //!
-//! - Ranges are fetched from several peers at once while earlier ones are applied; they are applied in
-//!   order only. Nothing is trusted: the [`Applier`] checks each block against the certificate, and
-//!   the certificate against the validators that the chain before it gives.
-//! - A peer that does not deliver the blocks that it claims is paused for a growing time and charged;
-//!   its blocks are requested from another peer. A peer that sends invalid blocks is charged for them.
-//! - A node that has caught up takes part in consensus, and is occasionally a block behind its
-//!   fastest peers. It fetches only when it is several blocks behind, or has not advanced for a
-//!   moment.
-//! - A node that is far behind does not fetch every block: [`copy`] takes over the state of a peer, and sync continues
-//!   above it.
-//! - Consensus and sync may meet at one height: the runner is notified of each block that consensus
-//!   commits, drops requests that are obsolete, and the [`Applier`] skips blocks that the chain
+//! - Ranges are fetched from several peers at once, while earlier ranges are being applied. They
+//!   are applied strictly in order.
+//! - Nothing is trusted. The [`Applier`] checks each block against its certificate, and the
+//!   certificate against the validator set that the preceding blocks define.
+//! - If a peer does not deliver the blocks that it reports, it is charged and the blocks are
+//!   requested from another peer. The peer gets no requests during a back-off that grows with each
+//!   failure. A peer that sends invalid blocks is charged too.
+//! - A node that has caught up takes part in consensus, and is occasionally one block behind its
+//!   fastest peers. It fetches blocks only if it is several blocks behind, or if its tip has not
+//!   advanced for a moment.
+//! - A node that is far behind does not fetch every block. It downloads a peer's state by
+//!   [state sync](Copier), and block sync continues above that state.
+//! - Consensus and sync may work on the same height. The runner is notified of each block that
+//!   consensus commits and drops obsolete requests, and the [`Applier`] skips blocks that the chain
 //!   already holds.
 
 mod copy;

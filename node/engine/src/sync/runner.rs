@@ -1,4 +1,5 @@
-//! The task that performs the actions of [`SyncState`].
+//! The task that performs the actions of [`SyncState`], and the handle through which the node
+//! sends events to that task and serves the requests of peers.
 
 use std::{
     collections::BTreeSet,
@@ -24,84 +25,90 @@ use tokio_util::sync::CancellationToken;
 use super::{
     SourceError, Sources,
     copy::{Copied, Copier},
-    state::{Action, Input, RequestId, SyncState},
+    state::{Action, Input, MAX_PEERS, RequestId, SyncState},
     status::SyncStatus,
 };
 
-/// Claims of peers that wait for the task; when full they are dropped, the next status brings them again.
-const INPUT_QUEUE: usize = 1_024;
-/// Requests of peers that are being served; further ones are declined, the peers ask elsewhere.
-const MAX_SERVING: usize = 4;
-/// Further requests of approved nodes that copy the state: other peers cannot crowd them out.
-const RESERVED_SERVING: usize = 2;
+/// Limit on the events about peers that wait for the task. Further events are dropped, and a peer's
+/// next status repeats its heights.
+const INPUT_QUEUE_CAPACITY: usize = 1_024;
+/// Limit on the requests of peers that are served at once. Further requests are declined, and the
+/// peers ask elsewhere.
+const MAX_SERVED_REQUESTS: usize = 4;
+/// Additional requests that are served at once for the state sync of approved nodes, so that other
+/// peers cannot crowd them out.
+const RESERVED_SERVED_REQUESTS: usize = 2;
 /// Interval at which timeouts are checked while blocks are missing.
-const TICK: Duration = Duration::from_millis(100);
-/// Time that sync has to end: some megabytes of a copied state are written within a second, and the node has other things to
-/// write.
-const END_TIMEOUT: Duration = Duration::from_secs(3);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time allowed for sync to stop. State sync writes its last few megabytes within a second, and the
+/// node still has other data to write before it exits.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Applies blocks to the chain.
 pub trait Applier: Send + Sync + 'static {
-    /// Height of the chain.
+    /// Returns the height of the chain.
     fn tip_height(&self) -> Height;
 
-    /// Checks and applies blocks of consecutive heights, in order, and makes them durable. Called on a
-    /// blocking thread, one call at a time. For each block: if it stands at or below the tip, skip
-    /// it; else check that it follows the tip, that its certificate names its hash and height and
-    /// holds for the validators that govern that height, then execute and append it.
+    /// Verifies and applies blocks of consecutive heights, in order, and makes them durable.
+    /// Returns the new height of the chain. Called on a blocking thread, one call at a time.
     ///
-    /// It must keep consensus from appending meanwhile.
+    /// A block at or below the tip is skipped. Any other block must follow the tip, and its
+    /// certificate must name its hash and height, and be valid for the validators of that height.
+    /// The block is then executed and appended.
+    ///
+    /// The implementation must keep consensus from appending blocks meanwhile.
     ///
     /// # Errors
-    /// When a block is refused or the store fails; the blocks before it stay applied.
+    /// If a block is rejected or the store fails. The blocks before that block stay applied.
     fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError>;
 }
 
-/// Why not all blocks of a batch were applied.
+/// The failure to apply all blocks of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("block {} was not applied: {why}", .tip.next())]
 pub struct ApplyError {
-    /// Height of the chain after what was applied.
+    /// Height of the chain after the blocks that were applied.
     pub tip: Height,
-    /// Cause.
+    /// The reason why the next block was not applied.
     pub why: ApplyFault,
 }
 
 impl ApplyError {
     /// Returns whether the block is invalid, which is the fault of the peer that sent it. Otherwise
-    /// the fault is the node's own, and sync ends.
+    /// the fault is this node's, and sync ends.
     pub fn is_peer_fault(&self) -> bool {
         self.why != ApplyFault::Stopped
     }
 }
 
-/// Why a block of a peer was not applied.
+/// The reason why a block from a peer was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyFault {
-    /// This node takes no more blocks.
+    /// The engine has stopped, and accepts no more blocks.
     #[error("the engine has stopped")]
     Stopped,
-    /// The peer is at fault.
+    /// The block is invalid, which is the peer's fault.
     #[error(transparent)]
     Rejected(#[from] Rejection),
 }
 
-/// Reads blocks for peers.
+/// Reads the data that this node serves to peers. All methods are called on a blocking thread.
 pub trait BlockSource: Send + Sync + 'static {
-    /// Up to `count` durable blocks from `first` on, in order, together about `max_bytes` at most: the
-    /// first is given whatever its size. Empty when there is none. Called on a blocking thread.
+    /// Returns up to `count` durable blocks from `first` on, in order, or none if block `first` is
+    /// missing. Their total size is at most about `max_bytes`, except that the first block is
+    /// returned whatever its size.
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock>;
 
-    /// As [`Self::blocks`], for a peer that accepts unverified certificates.
+    /// Returns blocks like [`Self::blocks`], for a peer that accepts unverified certificates.
     fn old_blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
         self.blocks(first, count, max_bytes)
     }
 
-    /// The receipts of a durable block as they are stored, if they are there. Called on a blocking thread.
+    /// Returns the receipts of a durable block in their stored encoding, if this node has them.
     fn receipts(&self, height: Height) -> Option<Bytes>;
 
-    /// The answer to a peer that copies the state ([`super::serve_snapshot`]), if this node serves it. Called on a blocking
-    /// thread.
+    /// Answers a state sync request, as [`super::serve_snapshot`] does. Returns `None` if this node
+    /// does not serve the requested state.
     fn snapshot(&self, request: &[u8], requester: Requester) -> Option<Bytes>;
 }
 
@@ -111,47 +118,52 @@ pub enum SyncFatal {
     /// The node could not apply a block, through no fault of the block.
     #[error("sync: {0}")]
     Apply(#[from] ApplyError),
-    /// Applying a block panicked.
+    /// A task that applies blocks, requests blocks or runs state sync has panicked.
     #[error("sync: applying blocks panicked: {0}")]
     Panic(#[from] JoinError),
 }
 
-/// Sends events to sync. Cheap to clone; never waits.
+/// Sends events to the sync task without waiting, and serves peers. It is cheap to clone.
 #[derive(Clone)]
 pub struct SyncHandle {
     inputs: mpsc::Sender<Input>,
+    /// Highest height that consensus has committed.
     committed: watch::Sender<Height>,
+    /// Highest height of which consensus has seen an authenticated message.
     behind: watch::Sender<Height>,
     status: watch::Receiver<SyncStatus>,
     source: Arc<dyn BlockSource>,
+    /// Permits to serve a request of any peer.
     serving: Arc<Semaphore>,
+    /// Permits to serve a state sync request of an approved peer.
     reserved: Arc<Semaphore>,
     approved: watch::Sender<BTreeSet<PublicKey>>,
 }
 
 impl SyncHandle {
-    /// Reports the height of a peer's chain and the lowest block that it holds, from its status.
+    /// Reports the height of a peer's chain and its oldest block, as given in its status.
     pub fn peer_height(&self, peer: PublicKey, height: Height, oldest: Height) {
-        // When the queue is full, the next status repeats the heights.
+        // If the queue is full, the heights can be dropped: the peer's next status repeats them.
         let _ = self.inputs.try_send(Input::Claim(peer, height));
         let _ = self.inputs.try_send(Input::Oldest(peer, oldest));
     }
 
     /// Reports that a peer is no longer connected.
     pub fn peer_gone(&self, peer: PublicKey) {
-        // When the queue is full, requests to the peer fail at once, and it is paused.
+        // If the queue is full, the event can be dropped: requests to the disconnected peer fail
+        // immediately, which puts the peer in back-off.
         let _ = self.inputs.try_send(Input::Gone(peer));
     }
 
-    /// Reports that consensus appended a block of this height. Must be called for each block, so
-    /// that sync continues above it.
+    /// Reports that consensus has appended a block of this height. Must be called for each block,
+    /// so that sync continues above that block.
     pub fn committed(&self, height: Height) {
-        raise(&self.committed, height);
+        send_if_higher(&self.committed, height);
     }
 
-    /// Reports that consensus saw an authenticated message of this later height.
+    /// Reports that consensus has seen an authenticated message of this later height.
     pub fn behind(&self, height_seen: Height) {
-        raise(&self.behind, height_seen);
+        send_if_higher(&self.behind, height_seen);
     }
 
     /// Subscribes to the progress of sync.
@@ -159,69 +171,94 @@ impl SyncHandle {
         self.status.clone()
     }
 
-    /// Waits until sync has ended after a shutdown and has written what it held, but not for long.
+    /// Waits, after a shutdown, until the sync task has saved its progress and ended. Gives up
+    /// after a few seconds.
     pub async fn ended(&self) {
+        // The status channel closes when the task ends.
         let mut status = self.status.clone();
-        let ended = async { while status.changed().await.is_ok() {} };
-        if tokio::time::timeout(END_TIMEOUT, ended).await.is_err() {
+        let task_end = async { while status.changed().await.is_ok() {} };
+
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, task_end)
+            .await
+            .is_err()
+        {
             tracing::warn!("sync did not stop in time; the next start fetches the last part again");
         }
     }
 
-    /// Answers a peer's request for blocks. Requests beyond the limit are declined.
-    pub fn serve(&self, first: Height, count: u32, unverified: bool, reply: BlocksReply) {
+    /// Answers a peer's request for blocks, or declines it if too many requests are being served.
+    /// `accepts_unverified` says whether the peer accepts certificates that were not verified here.
+    pub fn serve(&self, first: Height, count: u32, accepts_unverified: bool, reply: BlocksReply) {
         let count = (count as usize).min(MAX_SYNC_BLOCKS);
-        self.read(Requester::Other, move |source| {
-            reply.send(match unverified {
-                true => source.old_blocks(first, count, SYNC_ANSWER_TARGET_BYTES),
-                false => source.blocks(first, count, SYNC_ANSWER_TARGET_BYTES),
-            });
+        self.spawn_answer(Requester::Other, move |source| {
+            let blocks = if accepts_unverified {
+                source.old_blocks(first, count, SYNC_ANSWER_TARGET_BYTES)
+            } else {
+                source.blocks(first, count, SYNC_ANSWER_TARGET_BYTES)
+            };
+            reply.send(blocks);
         });
     }
 
-    /// Answers a peer's request for the receipts of blocks, within the same limit. The answer ends before the first block whose
-    /// receipts are not there, or when it is full.
+    /// Answers a peer's request for the receipts of blocks, or declines it like [`Self::serve`].
+    /// The answer ends when it is full, or before the first block whose receipts this node lacks.
     pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
-        self.read(Requester::Other, move |source| {
-            let (mut found, mut bytes) = (Vec::new(), 0);
+        self.spawn_answer(Requester::Other, move |source| {
+            let mut answer = Vec::new();
+            let mut answer_bytes = 0;
             for height in (first.0..).take(count as usize) {
                 let Some(receipts) = source.receipts(Height(height)) else {
                     break;
                 };
-                bytes += receipts.len();
-                if bytes > SYNC_ANSWER_TARGET_BYTES && !found.is_empty() {
+
+                // The receipts of the first block are sent whatever their size.
+                answer_bytes += receipts.len();
+                if answer_bytes > SYNC_ANSWER_TARGET_BYTES && !answer.is_empty() {
                     break;
                 }
-                found.push(receipts);
+                answer.push(receipts);
             }
-            reply.send_items(found);
+            reply.send_items(answer);
         });
     }
 
-    /// Replaces the peers whose state sync comes first: see [`Requester::Approved`].
+    /// Replaces the set of peers whose state sync has priority: see [`Requester::Approved`].
     pub fn set_approved(&self, peers: BTreeSet<PublicKey>) {
         self.approved.send_replace(peers);
     }
 
-    /// Answers a peer that copies the state, within the same limit unless it is approved.
+    /// Answers a peer's state sync request, or declines it like [`Self::serve`]. Approved peers
+    /// have additional capacity reserved for them.
     pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
-        let requester = match self.approved.borrow().contains(peer) {
-            true => Requester::Approved,
-            false => Requester::Other,
+        let requester = if self.approved.borrow().contains(peer) {
+            Requester::Approved
+        } else {
+            Requester::Other
         };
-        self.read(requester, move |source| {
+        self.spawn_answer(requester, move |source| {
             reply.send_items(source.snapshot(&request, requester));
         });
     }
 
-    fn read(&self, requester: Requester, answer: impl FnOnce(&dyn BlockSource) + Send + 'static) {
-        let reserved = (requester == Requester::Approved).then_some(&self.reserved);
-        let mut pools = reserved.into_iter().chain([&self.serving]);
-        let Some(permit) = pools.find_map(|pool| Arc::clone(pool).try_acquire_owned().ok()) else {
+    /// Runs `answer` on a blocking thread if a permit is free. Otherwise drops `answer` and the
+    /// reply that it owns, which declines the request.
+    fn spawn_answer(
+        &self,
+        requester: Requester,
+        answer: impl FnOnce(&dyn BlockSource) + Send + 'static,
+    ) {
+        let try_acquire = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned().ok();
+        let permit = if requester == Requester::Approved {
+            try_acquire(&self.reserved).or_else(|| try_acquire(&self.serving))
+        } else {
+            try_acquire(&self.serving)
+        };
+        let Some(permit) = permit else {
             return;
         };
+
+        // Detach the task: it ends by itself, and nothing waits for it.
         let source = self.source.clone();
-        // The task ends by itself, and nothing depends on its end.
         drop(tokio::task::spawn_blocking(move || {
             answer(&*source);
             drop(permit);
@@ -229,40 +266,46 @@ impl SyncHandle {
     }
 }
 
-fn raise(sender: &watch::Sender<Height>, height: Height) {
-    sender.send_if_modified(|known| {
-        let higher = height > *known;
-        *known = height.max(*known);
-        higher
+/// Raises the height in a watch channel. A height that is not higher wakes no receiver.
+fn send_if_higher(sender: &watch::Sender<Height>, height: Height) {
+    sender.send_if_modified(|current| {
+        let is_higher = height > *current;
+        if is_higher {
+            *current = height;
+        }
+        is_higher
     });
 }
 
-/// Starts sync. The task ends when `shutdown` is cancelled, after the batch that is being applied. Without `copier` every
-/// block is fetched and applied.
+/// Starts the sync task. Without a `state_syncer`, every block is fetched and applied.
+///
+/// When `shutdown` is cancelled, the task finishes the batch that is being applied, and ends.
 pub fn start(
     sources: Sources,
     applier: Arc<dyn Applier>,
-    source: Arc<dyn BlockSource>,
-    copier: Option<Copier>,
+    block_source: Arc<dyn BlockSource>,
+    state_syncer: Option<Copier>,
     shutdown: CancellationToken,
 ) -> (SyncHandle, JoinHandle<Result<(), SyncFatal>>) {
-    let (inputs, input_receiver) = mpsc::channel(INPUT_QUEUE);
     let tip = applier.tip_height();
-    let (committed, committed_receiver) = watch::channel(tip);
-    let (behind, behind_receiver) = watch::channel(Height(0));
-    let (status_sender, status) = watch::channel(SyncStatus {
+    let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_CAPACITY);
+    let (committed_sender, committed_receiver) = watch::channel(tip);
+    let (height_seen_sender, height_seen_receiver) = watch::channel(Height(0));
+    let (status_sender, status_receiver) = watch::channel(SyncStatus {
         tip,
         target: tip,
         ..SyncStatus::default()
     });
+
+    let machine = match &state_syncer {
+        Some(syncer) => SyncState::new(tip).copying(syncer.mode, syncer.chain.origin()),
+        None => SyncState::new(tip),
+    };
     let runner = Runner {
         sources,
         applier,
-        state: match &copier {
-            Some(copier) => SyncState::new(tip).copying(copier.mode, copier.chain.origin()),
-            None => SyncState::new(tip),
-        },
-        copier,
+        state: machine,
+        copier: state_syncer,
         copying: JoinSet::new(),
         copied: watch::Sender::new(None),
         started: Instant::now(),
@@ -275,39 +318,43 @@ pub fn start(
     let task = tokio::spawn(runner.run(
         input_receiver,
         committed_receiver,
-        behind_receiver,
+        height_seen_receiver,
         shutdown,
     ));
+
     let handle = SyncHandle {
-        inputs,
-        committed,
-        behind,
-        status,
-        source,
-        serving: Arc::new(Semaphore::new(MAX_SERVING)),
-        reserved: Arc::new(Semaphore::new(RESERVED_SERVING)),
+        inputs: input_sender,
+        committed: committed_sender,
+        behind: height_seen_sender,
+        status: status_receiver,
+        source: block_source,
+        serving: Arc::new(Semaphore::new(MAX_SERVED_REQUESTS)),
+        reserved: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
         approved: watch::Sender::default(),
     };
     (handle, task)
 }
 
-type Answer = (RequestId, Result<Vec<SyncBlock>, SourceError>);
+/// The ID of a request for blocks, and its result.
+type BlockRequestOutcome = (RequestId, Result<Vec<SyncBlock>, SourceError>);
 
+/// The sync task. It feeds inputs to the state machine, and spawns a task for each slow action.
 struct Runner {
     sources: Sources,
     applier: Arc<dyn Applier>,
     state: SyncState,
     copier: Option<Copier>,
-    /// At most one.
+    /// Holds at most one task.
     copying: JoinSet<Copied>,
-    /// Progress of the copy under way.
+    /// Progress of state sync, while it is running.
     copied: watch::Sender<Option<Progress>>,
+    /// The instant from which the state machine's time is counted.
     started: Instant,
-    /// Bounded by the ranges of the state.
-    requests: JoinSet<Answer>,
-    /// At most one.
+    /// Bounded by the number of ranges in the state machine.
+    requests: JoinSet<BlockRequestOutcome>,
+    /// Holds at most one task.
     applying: JoinSet<Result<Height, ApplyError>>,
-    /// At most one for each peer of the state.
+    /// Holds at most [`MAX_PEERS`] tasks.
     refreshing: JoinSet<()>,
     status: watch::Sender<SyncStatus>,
     shutdown: CancellationToken,
@@ -318,22 +365,25 @@ impl Runner {
         mut self,
         mut inputs: mpsc::Receiver<Input>,
         mut committed: watch::Receiver<Height>,
-        mut behind: watch::Receiver<Height>,
+        mut height_seen: watch::Receiver<Height>,
         shutdown: CancellationToken,
     ) -> Result<(), SyncFatal> {
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // A chain without a state counts as syncing before any peer has reported.
+        let mut ticker = tokio::time::interval(TICK_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        // Publish a status right away: a chain without a state must count as syncing even before
+        // any peer has reported.
         self.step(Input::Tick);
+
         loop {
             let input = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                Some(done) = self.applying.join_next() => match done {
-                    Ok(result) => applied(result)?,
+                Some(joined) = self.applying.join_next() => match joined {
+                    Ok(result) => input_from_apply_result(result)?,
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
-                Some(done) = self.requests.join_next() => match done {
+                Some(joined) = self.requests.join_next() => match joined {
                     Ok((id, Ok(blocks))) => Input::Answer(id, blocks),
                     Ok((id, Err(error))) => {
                         tracing::debug!(%error, "a sync request has no answer");
@@ -341,75 +391,91 @@ impl Runner {
                     }
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
+                // A requested status arrives through `inputs`, so the task has no result.
                 Some(_) = self.refreshing.join_next() => continue,
-                Some(done) = self.copying.join_next() => match done {
-                    Ok(copied) => Input::Copied(copied),
+                Some(joined) = self.copying.join_next() => match joined {
+                    Ok(outcome) => Input::Copied(outcome),
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
                 Ok(()) = committed.changed() => Input::Committed(*committed.borrow_and_update()),
-                Ok(()) = behind.changed() => Input::Behind(*behind.borrow_and_update()),
+                Ok(()) = height_seen.changed() => Input::Behind(*height_seen.borrow_and_update()),
                 Some(input) = inputs.recv() => input,
-                _ = tick.tick(), if !self.state.is_at_rest() => Input::Tick,
+                _ = ticker.tick(), if !self.state.is_at_rest() => Input::Tick,
             };
             self.step(input);
         }
-        // A copy ends by saving what has arrived.
+
+        // Wait for state sync, which reacts to the shutdown by saving what it has downloaded.
         if let Some(Err(error)) = self.copying.join_next().await {
             return Err(SyncFatal::Panic(error));
         }
-        // A running batch is awaited: the thread cannot be stopped, and the store is closed after
-        // this.
+
+        // Wait for the batch that is being applied. Its thread cannot be stopped, and the store is
+        // closed once this task has ended.
         match self.applying.join_next().await {
-            Some(Ok(result)) => applied(result).map(|_| ()),
+            Some(Ok(result)) => input_from_apply_result(result).map(|_| ()),
             Some(Err(error)) => Err(SyncFatal::Panic(error)),
             None => Ok(()),
         }
     }
 
+    /// Feeds an input to the state machine, performs the resulting actions, and publishes the
+    /// status.
     fn step(&mut self, input: Input) {
         let now = self.started.elapsed();
-        if let Some(copier) = &self.copier {
-            self.state.note_state(copier.chain.lacks_state());
+        if let Some(syncer) = &self.copier {
+            self.state.note_state(syncer.chain.lacks_state());
         }
+
         for action in self.state.step(now, input) {
-            match action {
-                Action::Request {
-                    id,
-                    peer,
-                    from,
-                    count,
-                } => {
+            self.perform(action);
+        }
+        self.publish_status(now);
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Request {
+                id,
+                peer,
+                from,
+                count,
+            } => {
+                let source = self.sources.peer(peer);
+                self.requests
+                    .spawn(async move { (id, source.blocks(from, count).await) });
+            }
+            Action::Apply(blocks) => {
+                let applier = self.applier.clone();
+                self.applying.spawn_blocking(move || applier.apply(blocks));
+            }
+            Action::Copy(peers) => {
+                if let Some(syncer) = self.copier.clone() {
+                    let sources = self.sources.clone();
+                    let progress = self.copied.clone();
+                    let state_sync = syncer.run(sources, peers, progress, self.shutdown.clone());
+                    self.copying.spawn(state_sync);
+                }
+            }
+            Action::Charge(peer, fault) => self.sources.peer(peer).charge(fault),
+            Action::Refresh(peer) => {
+                if self.refreshing.len() < MAX_PEERS {
                     let source = self.sources.peer(peer);
-                    self.requests
-                        .spawn(async move { (id, source.blocks(from, count).await) });
-                }
-                Action::Apply(blocks) => {
-                    let applier = self.applier.clone();
-                    self.applying.spawn_blocking(move || applier.apply(blocks));
-                }
-                Action::Copy(peers) => {
-                    if let Some(copier) = self.copier.clone() {
-                        let (sources, copied) = (self.sources.clone(), self.copied.clone());
-                        let copy = copier.run(sources, peers, copied, self.shutdown.clone());
-                        self.copying.spawn(copy);
-                    }
-                }
-                Action::Charge(peer, fault) => self.sources.peer(peer).charge(fault),
-                Action::Refresh(peer) => {
-                    if self.refreshing.len() < super::state::MAX_PEERS {
-                        let source = self.sources.peer(peer);
-                        self.refreshing.spawn(async move {
-                            let _ = source.refresh().await;
-                        });
-                    }
+                    self.refreshing.spawn(async move {
+                        let _ = source.refresh().await;
+                    });
                 }
             }
         }
+    }
+
+    /// Publishes the status if it has changed, and logs when syncing starts or stops.
+    fn publish_status(&self, now: Duration) {
         let mut status = self.state.status(now);
         status.copied = *self.copied.borrow();
-        self.status.send_if_modified(|known| {
-            let changed = *known != status;
-            if known.syncing != status.syncing {
+
+        self.status.send_if_modified(|published| {
+            if published.syncing != status.syncing {
                 tracing::info!(
                     tip = status.tip.0,
                     target = status.target.0,
@@ -417,13 +483,19 @@ impl Runner {
                     "sync"
                 );
             }
-            *known = status;
-            changed
+
+            let has_changed = *published != status;
+            *published = status;
+            has_changed
         });
     }
 }
 
-fn applied(result: Result<Height, ApplyError>) -> Result<Input, SyncFatal> {
+/// Converts the result of applying a batch into an input of the state machine.
+///
+/// # Errors
+/// If the batch failed through no fault of the peer that sent it.
+fn input_from_apply_result(result: Result<Height, ApplyError>) -> Result<Input, SyncFatal> {
     match result {
         Ok(tip) => Ok(Input::Applied {
             tip,

@@ -1,51 +1,58 @@
-//! Where a node gets blocks, receipts and state. Sync, state sync, backfill and repair ask a [`Source`], whatever carries the
-//! answer, and verify all of it.
+//! The sources from which a node gets blocks, receipts and state.
+//!
+//! A [`Source`] is a peer, an upstream of a follower, or a reader of stored history. Block sync,
+//! state sync, backfill and repair use all kinds alike, and verify every answer themselves.
 
 use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockRanges, Epoch, Height, PublicKey};
-use axolotl_network::{Fault, Network, PeerInfo, RequestError, SyncBlock};
+use axolotl_network::{Fault, Network, RequestError, SyncBlock};
 use tokio::sync::watch;
 
-/// A request is sent so often at most: after two seconds another source is the better choice.
+/// Limit on the attempts at a request that a peer declines. They take two seconds, after which
+/// another source is the better choice.
 const MAX_ATTEMPTS: u32 = 20;
-/// Pause before a request is repeated: a source answers one within some tens of milliseconds.
+/// Interval between those attempts. A busy source finishes a request within tens of milliseconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pending answer of a source.
+/// The future that resolves to a source's answer.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
 
-/// Why a source gave no answer.
+/// The reason why a source gave no answer.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SourceError {
-    /// A request to a peer failed; the network has charged the peer if that was its fault.
+    /// A request to a peer failed. If the peer was at fault, the network has already charged it.
     #[error(transparent)]
     Peer(#[from] RequestError),
-    /// Another kind of source failed.
+    /// A source that is not a peer failed.
     #[error(transparent)]
     Other(Arc<dyn std::error::Error + Send + Sync>),
 }
 
-/// Gives parts of the chain. No answer is verified, and each may be shorter than what was asked for.
+/// Provides parts of the chain. Answers are unverified, and may hold less than was requested.
 pub trait Source: fmt::Display + Send + Sync {
     /// Returns the key of the source, if it is a peer.
     fn peer(&self) -> Option<PublicKey> {
         None
     }
 
-    /// Returns up to `count` blocks from `first` on. An honest source sends only valid certificates.
+    /// Returns up to `count` blocks from `first` on. An honest source sends only valid
+    /// certificates.
     fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>>;
 
-    /// As [`Self::blocks`], for backfill: an honest source may pass on an invalid certificate.
+    /// Returns blocks like [`Self::blocks`], for backfill. Here even an honest source may pass on
+    /// an invalid certificate, which it has not verified.
     fn old_blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
         self.blocks(first, count)
     }
 
-    /// Returns the stored receipts of up to `count` blocks from `first` on; none if it lacks those of the first.
+    /// Returns the stored receipts of up to `count` blocks from `first` on. The answer is empty if
+    /// the source lacks the receipts of block `first`.
     fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>>;
 
-    /// Answers an encoded [`SnapshotRequest`](axolotl_chain::SnapshotRequest); `None` if it does not serve that.
+    /// Answers an encoded [`SnapshotRequest`](axolotl_chain::SnapshotRequest). Returns `None` if
+    /// the source does not serve what is requested.
     fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>>;
 
     /// Asks the source to report its head again.
@@ -57,34 +64,36 @@ pub trait Source: fmt::Display + Send + Sync {
     fn charge(&self, _fault: Fault) {}
 }
 
-/// A source, and the blocks that it claims to hold.
+/// A source, with the blocks that it offers.
 #[derive(Clone)]
 pub struct Offer {
-    /// The source.
+    /// The source to ask.
     pub source: Arc<dyn Source>,
-    /// The blocks.
+    /// The blocks that the source holds, by its own unverified report.
     pub holds: BlockRanges,
 }
 
-/// A source that stands in for a peer on a follower.
+/// An upstream of a follower, which sync treats like a peer.
 #[derive(Clone)]
 pub struct UpstreamOffer {
-    /// The source.
+    /// The source to ask.
     pub source: Arc<dyn Source>,
-    /// Its oldest block and its epoch, as it claims; `None` while it cannot be asked.
+    /// The oldest block and the epoch that the upstream reports. `None` while the upstream is
+    /// unavailable.
     pub claims: Option<(Height, Epoch)>,
 }
 
-/// The sources of a node. Clones share them.
+/// All sources of a node. Clones share them.
 #[derive(Clone)]
 pub struct Sources {
     network: Network,
+    /// The readers of stored history.
     stored: watch::Sender<Vec<Offer>>,
     upstreams: watch::Sender<BTreeMap<PublicKey, UpstreamOffer>>,
 }
 
 impl Sources {
-    /// Begins with the peers of a network.
+    /// Creates a set of sources that has only the peers of `network`.
     pub fn new(network: Network) -> Self {
         Self {
             network,
@@ -93,120 +102,127 @@ impl Sources {
         }
     }
 
-    /// Replaces the sources that are not peers: readers of [stored history](axolotl_chain::stored).
+    /// Replaces the readers of [stored history](axolotl_chain::stored).
     pub fn set_stored(&self, offers: Vec<Offer>) {
         self.stored.send_replace(offers);
     }
 
-    /// Adds or updates an upstream, which sync knows by `key` like a peer.
+    /// Adds or updates an upstream. Sync identifies the upstream by `key`, as it does a peer.
     pub fn set_upstream(&self, key: PublicKey, upstream: UpstreamOffer) {
-        self.upstreams
-            .send_modify(|all| drop(all.insert(key, upstream)));
+        self.upstreams.send_modify(|upstreams| {
+            upstreams.insert(key, upstream);
+        });
     }
 
-    /// Returns a peer as a source.
+    /// Returns the upstream with this key, or else the peer with this key, as a source.
     pub fn peer(&self, key: PublicKey) -> Arc<dyn Source> {
         if let Some(upstream) = self.upstreams.borrow().get(&key) {
             return Arc::clone(&upstream.source);
         }
+
         let network = self.network.clone();
-        Arc::new(Peer { network, key })
+        Arc::new(PeerSource { network, key })
     }
 
-    /// Returns the sources that can be asked now, peers first.
+    /// Returns the sources that are available now: peers, then upstreams, then stored history.
     pub fn offers(&self) -> Vec<Offer> {
         let peers = self.network.peers();
-        let offer = |peer: &PeerInfo| {
-            // A peer also serves the blocks that its log holds above its head.
-            let oldest = peer.status.as_ref().filter(|_| peer.connected)?.oldest;
-            Some(Offer {
-                source: self.peer(peer.key),
-                holds: BlockRanges::of(oldest, Height(u64::MAX)),
-            })
-        };
-        let stored = self.stored.borrow().clone();
-        let upstreams = self
-            .upstreams
-            .borrow()
-            .clone()
-            .into_values()
-            .filter_map(|upstream| {
-                Some(Offer {
-                    holds: BlockRanges::of(upstream.claims?.0, Height(u64::MAX)),
+        let stored_offers = self.stored.borrow().clone();
+        let upstreams = self.upstreams.borrow().clone();
+
+        // An offer has no upper bound, because a peer also serves the blocks that its log holds
+        // above its head.
+        let blocks_from = |oldest: Height| BlockRanges::of(oldest, Height(u64::MAX));
+
+        let mut offers = Vec::new();
+        for peer in peers.iter().filter(|peer| peer.connected) {
+            if let Some(status) = &peer.status {
+                offers.push(Offer {
+                    source: self.peer(peer.key),
+                    holds: blocks_from(status.oldest),
+                });
+            }
+        }
+        for upstream in upstreams.into_values() {
+            if let Some((oldest, _epoch)) = upstream.claims {
+                offers.push(Offer {
                     source: upstream.source,
-                })
-            });
-        peers
-            .iter()
-            .filter_map(offer)
-            .chain(upstreams)
-            .chain(stored)
-            .collect()
+                    holds: blocks_from(oldest),
+                });
+            }
+        }
+        offers.extend(stored_offers);
+        offers
     }
 
-    /// Returns the connected peers.
+    /// Returns the keys of the available upstreams and of the connected peers.
     pub(super) fn connected(&self) -> Vec<PublicKey> {
         let upstreams = self.upstreams.borrow();
-        let usable = upstreams
+        upstreams
             .iter()
-            .filter(|(_, upstream)| upstream.claims.is_some());
-        usable
+            .filter(|(_, upstream)| upstream.claims.is_some())
             .map(|(key, _)| *key)
             .chain(self.network.connected())
             .collect()
     }
 
-    /// Returns the epoch that a peer claims.
+    /// Returns the epoch that a peer or upstream reports, or epoch 0 if it has reported none.
     pub(super) fn epoch_of(&self, key: &PublicKey) -> Epoch {
-        if let Some((_, epoch)) = self
+        let upstream_report = self
             .upstreams
             .borrow()
             .get(key)
-            .and_then(|upstream| upstream.claims)
-        {
+            .and_then(|upstream| upstream.claims);
+        if let Some((_oldest, epoch)) = upstream_report {
             return epoch;
         }
+
         let peers = self.network.peers();
-        let peer = peers.iter().find(|peer| peer.key == *key);
-        let status = peer.and_then(|peer| peer.status.as_ref());
-        status.map_or(Epoch(0), |status| status.epoch)
+        peers
+            .iter()
+            .find(|peer| peer.key == *key)
+            .and_then(|peer| peer.status.as_ref())
+            .map_or(Epoch(0), |status| status.epoch)
     }
 
-    /// Waits until a peer is connected. Returns `false` if the network ends first.
+    /// Waits until a peer is connected, or an upstream is available. Returns `false` if the network
+    /// shuts down first.
     pub(super) async fn wait_for(&self, key: PublicKey) -> bool {
         if self.upstreams.borrow().contains_key(&key) {
-            let mut known = self.upstreams.subscribe();
-            return known
-                .wait_for(|all| all[&key].claims.is_some())
+            let mut upstream_changes = self.upstreams.subscribe();
+            return upstream_changes
+                .wait_for(|upstreams| upstreams[&key].claims.is_some())
                 .await
                 .is_ok();
         }
-        let mut known = self.network.watch_peers();
-        let connected =
-            known.wait_for(|peers| peers.iter().any(|peer| peer.connected && peer.key == key));
-        connected.await.is_ok()
+
+        let mut peer_changes = self.network.watch_peers();
+        let connection = peer_changes
+            .wait_for(|peers| peers.iter().any(|peer| peer.connected && peer.key == key));
+        connection.await.is_ok()
     }
 }
 
-struct Peer {
+/// A peer of the network, as a source.
+struct PeerSource {
     network: Network,
     key: PublicKey,
 }
 
-impl fmt::Display for Peer {
+impl fmt::Display for PeerSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.key.fmt(f)
     }
 }
 
-/// Returns a request to a peer as that to a source.
+/// Converts the future of a network request into the future that a [`Source`] returns.
 pub(crate) fn of_peer<'a, T>(
     request: impl Future<Output = Result<T, RequestError>> + Send + 'a,
 ) -> Answer<'a, T> {
     Box::pin(async { Ok(request.await?) })
 }
 
-impl Source for Peer {
+impl Source for PeerSource {
     fn peer(&self) -> Option<PublicKey> {
         Some(self.key)
     }
@@ -228,7 +244,7 @@ impl Source for Peer {
     }
 
     fn refresh(&self) -> Answer<'_, ()> {
-        // The status comes as an event, like every other.
+        // The answer can be dropped, because the network also delivers every status as an event.
         of_peer(async { self.network.request_status(self.key).await.map(drop) })
     }
 
@@ -237,10 +253,11 @@ impl Source for Peer {
     }
 }
 
-/// Sends a request again while a peer declines it: it answers a few at a time, and others ask, too.
+/// Sends a request, and retries it for a while if it is declined. A peer serves only a few requests
+/// at a time, and other nodes compete for them.
 ///
 /// # Errors
-/// That of the last attempt.
+/// The error of the last attempt.
 pub async fn repeat_declined<'a, T>(request: impl Fn() -> Answer<'a, T>) -> Result<T, SourceError> {
     let mut attempts = 1;
     loop {

@@ -1,7 +1,8 @@
-//! What a node knows of its chain from others than the peer whose state it copies.
+//! The facts against which state sync checks a peer's state, and which that peer cannot influence.
 //!
-//! Who has a quorum of the keys of an old epoch can sign another future of it. The keys of the epoch in force are with its
-//! validators. So a state is taken in the newest epoch only that the node knows of, or in a later one.
+//! An attacker who obtains a quorum of the keys of an old epoch can sign another continuation of
+//! that epoch. The keys of the current epoch, in contrast, are still with its validators. So state
+//! sync accepts a state only from the newest epoch that this node knows of, or from a later one.
 
 use std::time::Duration;
 
@@ -9,88 +10,94 @@ use axolotl_chain::TrustedBlock;
 use axolotl_common::Epoch;
 use tokio::{sync::watch, time::timeout};
 
-/// Time for which a copy waits for the registry's first answer: it comes within milliseconds, unless the registry is away,
-/// which must not keep a node from joining.
+/// Time for which state sync waits for the registry's first answer. A running registry answers
+/// within milliseconds, and an unreachable one must not keep a node from joining.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The newest epoch that a node knows of, and the block that its operator trusts. Clones share what they know.
+/// The newest epoch that this node knows of, and the block that its operator trusts. Clones share
+/// their knowledge of epochs.
 #[derive(Clone, Debug)]
 pub struct Trust {
     known: watch::Sender<Known>,
     block: Option<TrustedBlock>,
 }
 
-/// The newest epochs by where they are known from.
+/// The newest epoch according to each source of information.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
-    /// The authority signed that it is or was in force.
+    /// The newest epoch that is or was in force according to a signature of the authority.
     signed: Epoch,
-    /// A peer showed it, with all records and blocks that prove it.
+    /// The newest epoch that a peer has proven, with all records and blocks that lead to it.
     shown: Epoch,
-    /// The registry's last answer named it. Nothing signs that answer: it may only raise the bound.
+    /// The epoch in the registry's last answer. That answer is not signed, so it can only make
+    /// state sync stricter, and the next answer replaces it.
     reported: Epoch,
-    /// Whether an answer of the registry is awaited.
+    /// Whether state sync still has to wait for the registry's first answer.
     is_awaited: bool,
 }
 
 impl Trust {
-    /// Knows the genesis and a block that the operator named. With a registry, its first answer is awaited.
-    pub fn new(block: Option<TrustedBlock>, has_registry: bool) -> Self {
-        let known = Known {
+    /// Starts with the genesis epoch and the block that the operator trusts, if any. If the node
+    /// has a registry, state sync waits for the registry's first answer.
+    pub fn new(trusted_block: Option<TrustedBlock>, has_registry: bool) -> Self {
+        let epochs = Known {
             is_awaited: has_registry,
             ..Known::default()
         };
         Self {
-            known: watch::Sender::new(known),
-            block,
+            known: watch::Sender::new(epochs),
+            block: trusted_block,
         }
     }
 
-    /// Notes an epoch that is or was in force, by a record or directive that the authority signed.
+    /// Records an epoch that is or was in force, according to a record or directive that the
+    /// authority has signed.
     pub fn signed(&self, epoch: Epoch) {
         self.known
-            .send_modify(|known| known.signed = known.signed.max(epoch));
+            .send_modify(|epochs| epochs.signed = epochs.signed.max(epoch));
     }
 
-    /// Notes the newest epoch in force by an answer of the registry.
+    /// Records the current epoch according to an answer of the registry.
     pub fn reported(&self, epoch: Epoch) {
-        self.known.send_modify(|known| {
-            known.reported = epoch;
-            known.is_awaited = false;
+        self.known.send_modify(|epochs| {
+            epochs.reported = epoch;
+            epochs.is_awaited = false;
         });
     }
 
-    /// Notes an epoch that a peer has proven.
+    /// Records an epoch that a peer has proven.
     pub(super) fn shown(&self, epoch: Epoch) {
         self.known
-            .send_modify(|known| known.shown = known.shown.max(epoch));
+            .send_modify(|epochs| epochs.shown = epochs.shown.max(epoch));
     }
 
-    /// Returns the block that the operator named.
+    /// Returns the block that the operator trusts.
     pub(super) fn block(&self) -> Option<TrustedBlock> {
         self.block
     }
 
-    /// Returns the newest epoch that is known. Waits for the registry's first answer, but not for long.
+    /// Returns the newest known epoch, after waiting for up to [`REGISTRY_TIMEOUT`] for the
+    /// registry's first answer.
     pub(super) async fn epoch(&self) -> Epoch {
         self.epoch_within(REGISTRY_TIMEOUT).await
     }
 
-    async fn epoch_within(&self, wait: Duration) -> Epoch {
+    async fn epoch_within(&self, registry_timeout: Duration) -> Epoch {
         let mut changes = self.known.subscribe();
-        let answered = async {
-            let answered = changes.wait_for(|known| !known.is_awaited).await;
-            answered.is_ok()
+        let registry_answer = async {
+            let result = changes.wait_for(|epochs| !epochs.is_awaited).await;
+            result.is_ok()
         };
-        if timeout(wait, answered).await.is_err() {
+        if timeout(registry_timeout, registry_answer).await.is_err() {
             tracing::warn!(
                 "the registry does not report the current epoch; using the newest one that peers can prove"
             );
-            // The next copy does not wait again.
-            self.known.send_modify(|known| known.is_awaited = false);
+            // Do not make the next attempt at state sync wait for the registry again.
+            self.known.send_modify(|epochs| epochs.is_awaited = false);
         }
-        let known = *self.known.borrow();
-        known.signed.max(known.shown).max(known.reported)
+
+        let epochs = *self.known.borrow();
+        epochs.signed.max(epochs.shown).max(epochs.reported)
     }
 }
 
@@ -99,7 +106,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_newest_epoch_counts_wherever_it_is_known_from() {
+    async fn the_trusted_epoch_is_the_newest_of_the_signed_proven_and_reported_epochs() {
         let trust = Trust::new(None, false);
         assert_eq!(trust.epoch().await, Epoch(0));
         trust.reported(Epoch(4));
@@ -116,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_registry_is_awaited_but_not_for_ever() {
+    async fn state_sync_waits_for_the_registrys_epoch_only_until_a_timeout() {
         let trust = Trust::new(None, true);
         let other = trust.clone();
         let (epoch, ()) = tokio::join!(trust.epoch(), async { other.reported(Epoch(7)) });

@@ -1,4 +1,7 @@
-//! Transactions of peers that arrive before the block that allows them, such as the first one of an account that was just funded.
+//! Retries transactions from peers that have arrived too early.
+//!
+//! A transaction is *early* if it reaches this node before the block that makes it valid. An
+//! example is the first transaction of an account that was just funded.
 
 use std::time::Duration;
 
@@ -9,12 +12,14 @@ use tokio::sync::mpsc;
 use super::Transactions;
 use crate::inbox_budget::{Charge, InboxBudget};
 
-/// Most transactions that wait; further ones are dropped. Their first node keeps them.
-const MAX_COUNT: usize = 1_024;
-/// Most bytes of the large ones among them.
-const MAX_BYTES: usize = 2 << 20;
-/// Pauses before the retries. A node that is behind for longer syncs, and then copies its peers' pools.
-const PAUSES: [Duration; 3] = [
+/// Limit on the transactions that wait for a retry. Further ones are dropped here, but the nodes to
+/// which clients submitted them still hold them.
+const QUEUE_CAPACITY: usize = 1_024;
+/// Limit on the total size of the waiting transactions. Small ones are exempt.
+const MAX_QUEUED_BYTES: usize = 2 << 20;
+/// Delay before each retry. A node that stays behind for longer starts to sync, and afterwards
+/// fetches the pools of its peers.
+const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(50),
     Duration::from_millis(250),
     Duration::from_secs(1),
@@ -23,7 +28,7 @@ const PAUSES: [Duration; 3] = [
 /// The receiving end of [`Early`].
 pub(super) type Waiting = mpsc::Receiver<(Tx, Charge)>;
 
-/// The queue of transactions to retry.
+/// The sending end of the queue of transactions to retry.
 #[derive(Clone)]
 pub(super) struct Early {
     queue: mpsc::Sender<(Tx, Charge)>,
@@ -31,52 +36,53 @@ pub(super) struct Early {
 }
 
 impl Early {
+    /// Creates the queue, and returns both of its ends.
     pub(super) fn new() -> (Self, Waiting) {
-        let (queue, waiting) = mpsc::channel(MAX_COUNT);
-        (
-            Self {
-                queue,
-                budget: InboxBudget::new(MAX_BYTES),
-            },
-            waiting,
-        )
+        let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let budget = InboxBudget::new(MAX_QUEUED_BYTES);
+        (Self { queue, budget }, receiver)
     }
 
-    /// Queues a refused transaction, if the next block may allow it and there is room.
+    /// Queues a transaction that the pool has refused, if the next block may make it valid and the
+    /// queue has room.
     pub(super) fn offer(&self, tx: Tx, refusal: &TxPoolError) {
-        if depends_on_head(refusal)
-            && let Some(charge) = self.budget.charge(tx.raw().len())
+        if is_worth_retrying(refusal)
+            && let Some(reservation) = self.budget.charge(tx.raw().len())
         {
-            drop(self.queue.try_send((tx, charge)));
+            drop(self.queue.try_send((tx, reservation)));
         }
     }
 }
 
-fn depends_on_head(refusal: &TxPoolError) -> bool {
+/// Returns whether the pool's refusal depends on the head, so that the next block may lift it.
+fn is_worth_retrying(refusal: &TxPoolError) -> bool {
     match refusal {
-        // Retries would add to an overload.
+        // These refusals are temporary too, but retries would add to the overload that causes them.
         TxPoolError::Full | TxPoolError::SenderLimit(_) => false,
+        // The minimum fee is a chain parameter, which the next block may lower.
         TxPoolError::Underpriced { .. } => true,
         other => other.may_pass(),
     }
 }
 
-/// Retries the transactions in the queue.
-pub(super) async fn retry(handle: Transactions, mut waiting: Waiting) {
+/// Retries the queued transactions, and drops those that the pool still refuses at the last retry.
+pub(super) async fn retry(handle: Transactions, mut queue: Waiting) {
     let mut batch = Vec::new();
-    while waiting.recv_many(&mut batch, MAX_COUNT).await > 0 {
-        for pause in PAUSES {
-            tokio::time::sleep(pause).await;
+    while queue.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+        for delay in RETRY_DELAYS {
+            tokio::time::sleep(delay).await;
+
+            // Offer each transaction to the pool, and keep those that are still too early.
             let handle = handle.clone();
-            let tried = tokio::task::spawn_blocking(move || {
-                batch.retain(|(tx, _)| {
-                    handle
-                        .pool(tx.clone())
-                        .is_err_and(|refusal| depends_on_head(&refusal))
+            let still_early = tokio::task::spawn_blocking(move || {
+                batch.retain(|(tx, _reservation)| {
+                    let result = handle.pool(tx.clone());
+                    result.is_err_and(|refusal| is_worth_retrying(&refusal))
                 });
                 batch
             });
-            batch = tried.await.unwrap_or_default();
+            batch = still_early.await.unwrap_or_default();
+
             if batch.is_empty() {
                 break;
             }

@@ -1,7 +1,8 @@
-//! Copies the pool of a peer, a page at a time.
+//! Fetches the transaction pool of a peer, one page at a time, and serves this node's pool.
 //!
-//! Gossip is judged by the state that a node has when it arrives, so a node that is syncing discards most of it. Here the receiver
-//! chooses the time, and knows when it has everything.
+//! A gossiped transaction is checked against the state that the receiver has at that moment, so a
+//! node that is syncing discards most gossip. With pool sync, the receiver chooses when to fetch
+//! the transactions, and knows when it has all of them.
 
 use std::time::Duration;
 
@@ -15,43 +16,47 @@ use tokio::time::{error::Elapsed, timeout};
 use super::{Content, Transactions};
 use crate::sync::{SourceError, of_peer, repeat_declined};
 
-/// Most transactions in a page.
-const PAGE_COUNT: usize = 1_024;
-/// Most bytes of them.
-const PAGE_BYTES: usize = 512 << 10;
-const _: () = assert!(MAX_MAX_TRANSACTION_BYTES as usize <= PAGE_BYTES);
-/// Time for a page to arrive, and for this node to reach the peer's head.
+/// Limit on the transactions in a page.
+const MAX_PAGE_TRANSACTIONS: usize = 1_024;
+/// Limit on the total size of the transactions in a page.
+const MAX_PAGE_BYTES: usize = 512 << 10;
+const _: () = assert!(MAX_MAX_TRANSACTION_BYTES as usize <= MAX_PAGE_BYTES);
+/// Limit on the size of an encoded page, which allows for the overhead of RLP.
+const MAX_ENCODED_PAGE_BYTES: usize = MAX_PAGE_BYTES + 8 * MAX_PAGE_TRANSACTIONS;
+/// Time allowed for a page to arrive, and for this node to reach the peer's head.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a whole pool. A full one takes a second or two; a peer must not keep this node unready with endless pages.
+/// Time allowed for a whole pool. A full pool takes a second or two. Without this limit, a peer
+/// could keep this node unready by sending endless pages.
 const POOL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A request: where the page begins, in the order of senders and nonces.
+/// A request for the page that starts at this sender and nonce. Pages are sorted by both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, RlpEncodable, RlpDecodable)]
 struct Cursor {
     sender: [u8; 20],
     nonce: u64,
 }
 
-/// An answer.
+/// A part of a peer's pool, sent in answer to a [`Cursor`].
 #[derive(Debug, PartialEq, Eq, RlpEncodable, RlpDecodable)]
 #[rlp(trailing)]
 struct Page {
-    /// The peer's head, whose state admits the transactions.
+    /// Height of the peer's head, whose state allows the transactions.
     height: u64,
     transactions: Vec<Bytes>,
+    /// Where the next page starts. `None` on the last page.
     next: Option<Cursor>,
 }
 
-/// Why a pool was not copied to its end.
+/// The reason why a peer's pool was not fetched completely.
 #[derive(Debug, thiserror::Error)]
 pub enum PoolSyncError {
     /// A request failed.
     #[error(transparent)]
     Request(#[from] SourceError),
-    /// The peer is slow, or far ahead.
+    /// The peer is slow, or its head is too far ahead for this node to reach in time.
     #[error("timed out")]
     Timeout(#[from] Elapsed),
-    /// The peer sent something else.
+    /// The answer is not a valid page, or has a malformed transaction.
     #[error("the answer is not a page of transactions")]
     Malformed,
     /// This node is shutting down.
@@ -59,7 +64,7 @@ pub enum PoolSyncError {
     Stopping,
 }
 
-/// Answers a peer's request for a page.
+/// Answers a peer's request for a page. A malformed request gets an empty answer.
 pub fn serve(handle: &Transactions, request: &[u8], reply: BlocksReply) {
     let page = alloy_rlp::decode_exact(request)
         .ok()
@@ -67,58 +72,80 @@ pub fn serve(handle: &Transactions, request: &[u8], reply: BlocksReply) {
     reply.send_items(page.map(|page| Bytes::from(alloy_rlp::encode(page))));
 }
 
+/// Returns the page of this node's pool that starts at a cursor.
 fn page_at(handle: &Transactions, Cursor { sender, nonce }: Cursor) -> Page {
-    let found = handle
+    // Read one more transaction than fits, to learn where the next page starts.
+    let candidates = handle
         .txpool
-        .starting_at(sender.into(), nonce, PAGE_COUNT + 1);
-    let mut bytes = 0;
-    let fitting = found.iter().take(PAGE_COUNT).take_while(|tx| {
-        bytes += tx.raw().len();
-        bytes <= PAGE_BYTES
-    });
-    let transactions: Vec<Bytes> = fitting.map(|tx| tx.raw().clone()).collect();
+        .starting_at(sender.into(), nonce, MAX_PAGE_TRANSACTIONS + 1);
+
+    let mut transactions = Vec::new();
+    let mut page_bytes = 0;
+    for tx in candidates.iter().take(MAX_PAGE_TRANSACTIONS) {
+        page_bytes += tx.raw().len();
+        if page_bytes > MAX_PAGE_BYTES {
+            break;
+        }
+        transactions.push(tx.raw().clone());
+    }
+
+    let first_left_out = candidates.get(transactions.len());
     Page {
         height: handle.chain.head().header.number,
-        next: found.get(transactions.len()).map(|tx| Cursor {
+        transactions,
+        next: first_left_out.map(|tx| Cursor {
             sender: tx.sender().into_array(),
             nonce: tx.nonce(),
         }),
-        transactions,
     }
 }
 
-/// Adds a peer's transactions to the pool. If the peer `is_leaving`, this node reminds leaders of the new ones in its place.
+/// Fetches a peer's transactions, and adds them to the pool.
+///
+/// If the peer is leaving, this node takes over the peer's duty to remind leaders of the
+/// transactions that are new to this node.
 ///
 /// # Errors
-/// When the copy is incomplete. What has arrived stays.
+/// If the pool was not fetched completely. The transactions that have arrived stay in the pool.
 pub async fn copy(
     handle: &Transactions,
     peer: PublicKey,
-    is_leaving: bool,
+    is_peer_leaving: bool,
 ) -> Result<(), PoolSyncError> {
-    let all = async {
-        let mut next = Some(Cursor::default());
-        while let Some(cursor) = next {
-            let Some(page) = timeout(PAGE_TIMEOUT, fetch(handle, peer, cursor)).await?? else {
-                break;
-            };
-            next = page.next;
-            let handle = handle.clone();
-            let taken =
-                tokio::task::spawn_blocking(move || take(&handle, page.transactions, is_leaving));
-            taken.await.map_err(|_| PoolSyncError::Stopping)??;
-        }
-        Ok(())
-    };
-    let outcome = timeout(POOL_TIMEOUT, all).await?;
-    if matches!(outcome, Err(PoolSyncError::Malformed)) {
+    let all_pages = fetch_all_pages(handle, peer, is_peer_leaving);
+    let result = timeout(POOL_TIMEOUT, all_pages).await?;
+
+    if matches!(result, Err(PoolSyncError::Malformed)) {
         handle.network.report(peer, Fault::InvalidMessage);
     }
-    outcome
+    result
 }
 
-/// Returns a page once this node has the state to judge it by; `None` when the peer's release serves none.
-async fn fetch(
+/// Fetches one page after another, and adds each to the pool.
+async fn fetch_all_pages(
+    handle: &Transactions,
+    peer: PublicKey,
+    is_peer_leaving: bool,
+) -> Result<(), PoolSyncError> {
+    let mut next_cursor = Some(Cursor::default());
+    while let Some(cursor) = next_cursor {
+        let Some(page) = timeout(PAGE_TIMEOUT, fetch_page(handle, peer, cursor)).await?? else {
+            break;
+        };
+        next_cursor = page.next;
+
+        let handle = handle.clone();
+        let add_task = tokio::task::spawn_blocking(move || {
+            add_page_to_pool(&handle, page.transactions, is_peer_leaving)
+        });
+        add_task.await.map_err(|_| PoolSyncError::Stopping)??;
+    }
+    Ok(())
+}
+
+/// Fetches a page, and waits until this node has the state against which to check the page.
+/// Returns `None` if the peer runs a release that does not serve its pool.
+async fn fetch_page(
     handle: &Transactions,
     peer: PublicKey,
     cursor: Cursor,
@@ -129,11 +156,9 @@ async fn fetch(
     else {
         return Ok(None);
     };
-    let page = Some(answer).filter(|answer| answer.len() <= PAGE_BYTES + 8 * PAGE_COUNT);
-    let page = page.and_then(|answer| alloy_rlp::decode_exact::<Page>(answer).ok());
-    let page = page
-        .filter(|page| page.transactions.len() <= PAGE_COUNT)
-        .ok_or(PoolSyncError::Malformed)?;
+    let page = decode_page(&answer).ok_or(PoolSyncError::Malformed)?;
+
+    // Wait for the peer's head, because an older state could refuse valid transactions.
     if !page.transactions.is_empty() {
         let mut heads = handle.chain.subscribe();
         heads
@@ -144,18 +169,35 @@ async fn fetch(
     Ok(Some(page))
 }
 
-fn take(handle: &Transactions, mut batch: Vec<Bytes>, adopts: bool) -> Result<(), PoolSyncError> {
-    // Otherwise nodes would keep handing each other what has expired.
-    batch.retain(|raw| {
+/// Decodes a page. Returns `None` if it is malformed or exceeds a limit.
+fn decode_page(encoded: &[u8]) -> Option<Page> {
+    if encoded.len() > MAX_ENCODED_PAGE_BYTES {
+        return None;
+    }
+    let page: Page = alloy_rlp::decode_exact(encoded).ok()?;
+    (page.transactions.len() <= MAX_PAGE_TRANSACTIONS).then_some(page)
+}
+
+/// Adds the transactions of a page to the pool. If the peer is leaving, the new ones are treated as
+/// if this node's own clients had submitted them.
+fn add_page_to_pool(
+    handle: &Transactions,
+    mut transactions: Vec<Bytes>,
+    is_peer_leaving: bool,
+) -> Result<(), PoolSyncError> {
+    // Skip the transactions that this pool has dropped for waiting too long. Otherwise nodes would
+    // keep passing them back to each other.
+    transactions.retain(|raw| {
         !matches!(
             handle.txpool.dropped(&keccak256(raw)),
             Some(DropReason::Expired | DropReason::GivenUp)
         )
     });
-    match handle.take(&batch) {
+
+    match handle.take(&transactions) {
         Content::Malformed => return Err(PoolSyncError::Malformed),
-        Content::New(new) if adopts => {
-            for hash in &new {
+        Content::New(new_hashes) if is_peer_leaving => {
+            for hash in &new_hashes {
                 handle.txpool.adopt(hash);
             }
         }

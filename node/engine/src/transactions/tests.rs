@@ -45,7 +45,7 @@ async fn start(directory: &std::path::Path) -> (Transactions, TransactionTasks) 
 }
 
 #[tokio::test]
-async fn a_transaction_that_overtakes_its_funding_is_pooled_after_the_block() {
+async fn a_transaction_that_arrives_before_its_funding_block_is_pooled_on_retry() {
     let directory = tempfile::tempdir().unwrap();
     let (handle, tasks) = start(directory.path()).await;
     let (first, mut pooled) = (call(20, 0).sign(), handle.txpool.subscribe_new());
@@ -105,7 +105,7 @@ async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
 }
 
 #[test]
-fn batches_are_further_apart_under_load() {
+fn the_interval_between_gossip_batches_grows_with_the_load() {
     let ms = Duration::from_millis;
     for (count, gathered, expected) in [
         // One client, idle or waiting for each receipt.
@@ -125,7 +125,7 @@ fn batches_are_further_apart_under_load() {
 }
 
 #[test]
-fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
+fn journaled_transactions_are_readmitted_deferred_or_refused_by_the_next_blocks_rules() {
     let directory = tempfile::tempdir().unwrap();
     let chain = open(directory.path(), StorageOptions::default());
     append(&chain, vec![call(0, 0).sign()], Vec::new());

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_last_minute_counts() {
+fn percentiles_cover_only_the_last_minute_and_the_samples_are_bounded() {
     let times = FinalityTimes::default();
     let start = Instant::now();
     assert_eq!(times.summary(start), None);

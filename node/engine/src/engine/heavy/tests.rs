@@ -63,7 +63,7 @@ fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
 }
 
 #[test]
-fn what_is_set_aside_is_sent_at_once_and_repeated() {
+fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
     let (_, txpool, hash) = setup(4);
     let mut notices = HeavyNotices::default();
     assert_eq!(notices.due(Now::from_secs(10), &txpool), None);
@@ -73,7 +73,7 @@ fn what_is_set_aside_is_sent_at_once_and_repeated() {
 }
 
 #[test]
-fn an_early_announcement_waits_for_its_height() {
+fn a_heavy_block_announced_early_is_kept_until_its_height() {
     let (validators, txpool, _) = setup(4);
     let (mut notices, leader) = (HeavyNotices::default(), member(1).public_key);
     notices.receive(leader, HeavyNotice::Block(BLOCK), &validators, &txpool);

@@ -22,7 +22,7 @@ fn block(number: u64, gas_used: u64, body: u8) -> Block {
 }
 
 #[test]
-fn a_preview_is_sent_for_large_roots_and_earlier_releases_ignore_it() {
+fn a_preview_is_sent_only_for_many_changed_keys_and_earlier_releases_ignore_it() {
     let preview = block(1, 0, 7);
     assert_eq!(message_for(&preview, MIN_KEYS - 1, 3), None);
     assert_eq!(message_for(&preview, MIN_KEYS, 0), None);
@@ -54,7 +54,7 @@ fn one_preview_per_height_is_taken_from_the_leader() {
 }
 
 #[test]
-fn only_the_check_of_the_same_transactions_waits_for_a_preview() {
+fn checking_another_body_cancels_the_preview_and_a_preview_after_a_check_is_refused() {
     let check = |body| Job::Check {
         height: Height(5),
         round: Round(0),

@@ -1,4 +1,8 @@
-//! The runner's side of the agent: provides its inputs, and performs its effects.
+//! Connects the [agent](axolotl_consensus::agent) to the node: gathers the agent's inputs, and
+//! performs its effects.
+//!
+//! The agent is pure, and cannot hold a reply channel. So the runner stores each waiting caller
+//! under a *ticket*, which the agent names when it answers.
 
 use std::sync::Arc;
 
@@ -27,59 +31,69 @@ use crate::engine::{
     since, tasks,
 };
 
-/// The channel for an answer.
+/// The channel for the answer to a directive.
 pub(super) type Reply = oneshot::Sender<DirectiveAnswer>;
 
-/// A caller that waits for the agent.
+/// A caller that waits for an answer from the agent.
 pub(super) enum Waiting {
-    /// The registry, for the result of a directive.
+    /// The registry waits for the result of a directive.
     Directive(Reply),
-    /// Gossip, for the validation result of a record.
+    /// Gossip waits to learn whether a record is valid.
     Gossip(MessageToken),
 }
 
 impl Runner {
-    /// Passes a notice to the agent, and performs its effects.
-    pub(super) async fn notice(&mut self, notice: AgentEvent) -> Result<(), EngineError> {
-        let situation = self.situation();
+    /// Passes an event to the agent, and performs its effects. Then updates the pending records in
+    /// the status and the pending work, because the event may have changed both.
+    pub(super) async fn notice(&mut self, event: AgentEvent) -> Result<(), EngineError> {
         let input = AgentInput {
-            node_view: situation,
-            event: notice,
+            node_view: self.local_view(),
+            event,
         };
         self.input(Input::Agent(Box::new(input))).await?;
-        let pending = self
-            .validator
-            .newest_pending_record()
-            .map(|signed| signed.record.number);
-        let changes = self.validator.pending_changes(since(self.start));
-        let changes = changes.into_iter();
-        let changes = changes.map(|(signed, fault)| WaitingChange { signed, fault });
-        let changes: Vec<WaitingChange> = changes.collect();
-        self.status.send_if_modified(|status| {
-            let changed = status.pending != pending;
-            (status.pending, status.changes) = (pending, changes);
-            changed
-        });
+
+        self.publish_pending_records();
         self.check_work().await
     }
 
-    /// Handles a directive of the registry.
-    pub(super) async fn on_directive(
-        &mut self,
-        order: Directive,
-        reply: Reply,
-    ) -> Result<(), EngineError> {
-        let reply = self.wait(Waiting::Directive(reply));
-        let directive = Box::new(order);
-        self.notice(AgentEvent::Directive {
-            directive,
-            ticket: reply,
-        })
-        .await
+    /// Copies the planned records that are not yet in a block to the status. Subscribers are woken
+    /// only if the newest record's epoch has changed.
+    fn publish_pending_records(&self) {
+        let newest_pending_epoch = self
+            .validator
+            .newest_pending_record()
+            .map(|signed| signed.record.number);
+        let pending_records: Vec<WaitingChange> = self
+            .validator
+            .pending_changes(since(self.start))
+            .into_iter()
+            .map(|(signed, fault)| WaitingChange { signed, fault })
+            .collect();
+
+        self.status.send_if_modified(|status| {
+            let should_notify = status.pending != newest_pending_epoch;
+            status.pending = newest_pending_epoch;
+            status.changes = pending_records;
+            should_notify
+        });
     }
 
-    /// Accepts or refuses a registry before consensus has started. The answer reports nothing about a recovery, because this node's seals
-    /// are not replayed yet: the registry does not count it as met, and asks again.
+    /// Passes a directive of the registry to the agent, whose answer is sent to `reply`.
+    pub(super) async fn on_directive(
+        &mut self,
+        directive: Directive,
+        reply: Reply,
+    ) -> Result<(), EngineError> {
+        let ticket = self.register_caller(Waiting::Directive(reply));
+        let directive = Box::new(directive);
+        self.notice(AgentEvent::Directive { directive, ticket })
+            .await
+    }
+
+    /// Accepts or refuses a registry before consensus has started.
+    ///
+    /// The answer has no recovery state, because this node's seals are not replayed yet. The
+    /// registry therefore does not count the introduction as complete, and repeats it.
     pub(super) fn meet_before_replay(
         &mut self,
         introduction: Introduction,
@@ -89,19 +103,23 @@ impl Runner {
             take_over,
             reply,
         } = introduction;
-        let before = self.promises.get();
-        let met = self.validator.agent_config().promises_after_meeting(
-            &self.situation(),
+
+        let stored_promises = self.promises.get();
+        let outcome = self.validator.agent_config().promises_after_meeting(
+            &self.local_view(),
             &starts,
             take_over,
         );
-        if let Ok(promises) = met
-            && promises != before
+
+        // New promises must be durable before the registry learns that it was accepted.
+        if let Ok(promises) = outcome
+            && promises != stored_promises
         {
             self.promises.keep(&self.data, promises)?;
         }
+
         let answer = DirectiveAnswer {
-            outcome: met
+            outcome: outcome
                 .map(|_| DirectiveSuccess::RegistryAccepted)
                 .map_err(Into::into),
             recovery: None,
@@ -112,7 +130,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Handles a record that a peer gossiped.
+    /// Decodes an epoch record that a peer gossiped, and passes it to the agent for validation.
     pub(super) async fn on_record_gossip(
         &mut self,
         from: PublicKey,
@@ -123,53 +141,62 @@ impl Runner {
             if is_of_newer_release(bytes) {
                 tracing::debug!(%from, "a gossiped record is of a newer release");
                 self.network.ignore(token);
-                return Ok(());
+            } else {
+                tracing::debug!(%from, "a gossiped record does not decode");
+                self.network.reject(token);
             }
-            tracing::debug!(%from, "a gossiped record does not decode");
-            self.network.reject(token);
             return Ok(());
         };
-        let (record, token) = (Box::new(record), self.wait(Waiting::Gossip(token)));
-        let notice = AgentEvent::RecordGossiped {
+
+        let event = AgentEvent::RecordGossiped {
             from,
-            record,
-            ticket: token,
+            record: Box::new(record),
+            ticket: self.register_caller(Waiting::Gossip(token)),
         };
-        self.notice(notice).await
+        self.notice(event).await
     }
 
-    /// Handles the end of a task of the agent.
-    pub(super) async fn on_task(&mut self, notice: AgentEvent) -> Result<(), EngineError> {
+    /// Passes the result of a long task to the agent.
+    pub(super) async fn on_task(&mut self, event: AgentEvent) -> Result<(), EngineError> {
+        // The task may have staged a draft or activated a record, and both contain seals.
         self.note_seals();
-        self.notice(notice).await
+        self.notice(event).await
     }
 
-    /// Registers a caller. Each is answered by an effect, at once or after the one running task, so
-    /// few callers wait.
-    fn wait(&mut self, who: Waiting) -> ReplyTicket {
+    /// Stores a caller, and returns the ticket under which the agent will answer it. Few callers
+    /// wait at a time, because the agent answers each at once or when its one running task ends.
+    fn register_caller(&mut self, caller: Waiting) -> ReplyTicket {
         self.tickets += 1;
         let ticket = ReplyTicket(self.tickets);
-        self.waiting.insert(ticket, who);
+        self.waiting.insert(ticket, caller);
         ticket
     }
 
-    fn situation(&self) -> LocalView {
-        let (head, staged) = (self.chain.head(), self.chain.recovery().staged());
+    /// Returns a snapshot of everything about this node that the agent's decisions depend on.
+    fn local_view(&self) -> LocalView {
+        let head = self.chain.head();
+        let staged = self.chain.recovery().staged();
         let mandate = *self.mandate.borrow();
-        let decided = self.status.borrow().last_decided;
-        let known = self.network.peers();
-        let peers = known.iter().filter_map(|peer| {
-            let status = peer.status.as_ref().filter(|_| peer.connected)?;
-            Some(ConnectedPeer {
-                key: peer.key,
-                height: status.height,
-                epoch: status.epoch,
-                sealed_epoch: status.sealed,
-                is_unfit: status.unfit,
-            })
-        });
-        let closed = known.iter();
-        let closed = closed.filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
+        let last_decided_at = self.status.borrow().last_decided;
+
+        let peers = self.network.peers();
+        let connected_peers = peers
+            .iter()
+            .filter(|peer| peer.connected)
+            .filter_map(|peer| {
+                let status = peer.status.as_ref()?;
+                Some(ConnectedPeer {
+                    key: peer.key,
+                    height: status.height,
+                    epoch: status.epoch,
+                    sealed_epoch: status.sealed,
+                    is_unfit: status.unfit,
+                })
+            });
+        let closed_connections = peers
+            .iter()
+            .filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
+
         LocalView {
             stored_promises: self.promises.get(),
             mandate,
@@ -190,37 +217,33 @@ impl Runner {
             staged_block: staged.and_then(|staged| Some(staged.block.clone()?.into())),
             volume_unfitness: self.unfit.clone(),
             is_data_lost: self.data.has_vanished(),
-            // A store that fails ends the process elsewhere.
+            // Read errors are ignored here: if the store is failing, other code ends the process.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
             has_fixed_administrators: self.chain.has_fixed_administrators(),
-            connected_peers: peers.collect(),
-            closed_connections: closed.collect(),
+            connected_peers: connected_peers.collect(),
+            closed_connections: closed_connections.collect(),
             uptime: since(self.start),
-            time_since_last_decision: decided.map(|at| at.elapsed()),
+            time_since_last_decision: last_decided_at.map(|at| at.elapsed()),
         }
     }
 
+    /// Performs one effect of the agent. A long effect is spawned as a task, whose result reaches
+    /// the agent through [`Self::on_task`].
     pub(super) fn perform_agent(&mut self, effect: AgentEffect) -> Result<(), EngineError> {
         match effect {
             AgentEffect::PersistPromises(promises) => {
                 self.promises.keep(&self.data, promises)?;
             }
-            AgentEffect::AnswerDirective {
-                ticket: reply,
-                answer,
-            } => {
-                if let Some(Waiting::Directive(reply)) = self.waiting.remove(&reply)
+            AgentEffect::AnswerDirective { ticket, answer } => {
+                if let Some(Waiting::Directive(reply)) = self.waiting.remove(&ticket)
                     && reply.send(*answer).is_err()
                 {
                     tracing::debug!("nobody waits for the result of a directive");
                 }
             }
-            AgentEffect::ReportJudgement {
-                ticket: token,
-                judgement,
-            } => {
-                if let Some(Waiting::Gossip(token)) = self.waiting.remove(&token) {
+            AgentEffect::ReportJudgement { ticket, judgement } => {
+                if let Some(Waiting::Gossip(token)) = self.waiting.remove(&ticket) {
                     match judgement {
                         GossipJudgement::Accept => self.network.accept(token),
                         GossipJudgement::Ignore => self.network.ignore(token),
@@ -229,83 +252,95 @@ impl Runner {
                 }
             }
             AgentEffect::StageDraft {
-                task_id: task,
+                task_id,
                 ballot,
                 draft,
-                adopted_block: block,
-                time_left: within,
+                adopted_block,
+                time_left,
             } => {
-                let block = block.map(Bytes::from);
-                let work = tasks::stage(self.jobs.clone(), task, (ballot, draft), block);
-                self.tasks.spawn(tasks::within(within, task, work));
+                let block = adopted_block.map(Bytes::from);
+                let task = tasks::stage(self.jobs.clone(), task_id, ballot, draft, block);
+                self.tasks.spawn(tasks::within(time_left, task_id, task));
             }
             AgentEffect::ActivateRecord {
-                task_id: task,
+                task_id,
                 record,
-                adopted_block: block,
-                time_left: within,
+                adopted_block,
+                time_left,
             } => {
-                let work = tasks::activate(self.jobs.clone(), task, record, block.map(Bytes::from));
-                self.tasks.spawn(tasks::within(within, task, work));
+                let block = adopted_block.map(Bytes::from);
+                let task = tasks::activate(self.jobs.clone(), task_id, record, block);
+                self.tasks.spawn(tasks::within(time_left, task_id, task));
             }
             AgentEffect::FetchBlock {
-                task_id: task,
-                block_hash: block,
+                task_id,
+                block_hash,
                 holders,
-                time_left: within,
+                time_left,
             } => {
-                let work = tasks::fetch(self.network.clone(), task, block, holders);
-                self.tasks.spawn(tasks::within(within, task, work));
+                let task = tasks::fetch(self.network.clone(), task_id, block_hash, holders);
+                self.tasks.spawn(tasks::within(time_left, task_id, task));
             }
             AgentEffect::GossipRecord(record) => {
+                // A random copy number keeps gossip from dropping a repetition as a duplicate.
                 let copy = u64::from_le_bytes(random_bytes());
-                let sent = self.network.publish_record(encode_message(copy, &record));
-                if let Err(error) = sent {
+                let outcome = self.network.publish_record(encode_message(copy, &record));
+                if let Err(error) = outcome {
                     tracing::warn!(%error, "cannot send a record; will retry");
                 }
             }
             AgentEffect::ReportAuthorityFault { authority, .. } => {
-                self.note_misbehaviour(authority)
+                self.note_misbehaviour(authority);
             }
         }
         Ok(())
     }
 
-    /// Handles a contradiction between this node's chain and a record of the authority: the volume is
-    /// kept unchanged for investigation, and votes no more.
-    pub(super) fn conflict(&mut self, why: ChainConflict) -> EngineError {
-        let conflict = EngineError::Conflict(why);
-        let why = conflict.to_string();
-        tracing::error!("{why}");
+    /// Records that this node's chain contradicts the authority, and returns the error that ends
+    /// the engine. The volume keeps its data for investigation, and never votes again.
+    pub(super) fn conflict(&mut self, conflict: ChainConflict) -> EngineError {
+        let fatal_error = EngineError::Conflict(conflict);
+        let detail = fatal_error.to_string();
+        tracing::error!("{detail}");
+
         self.unfit = Some(Unfitness::Conflict {
-            detail: why.clone(),
+            detail: detail.clone(),
         });
         self.note_round();
-        if let Err(error) = self.data.write_record(CONFLICT_RECORD, why.as_bytes()) {
+
+        // The file keeps the node unfit after a restart.
+        if let Err(error) = self.data.write_record(CONFLICT_RECORD, detail.as_bytes()) {
             tracing::error!(%error, "cannot record the conflict in the data directory");
         }
-        conflict
+        fatal_error
     }
 
     /// Returns the block with this hash if this node is locked on it or has staged it.
     pub(super) fn locked_block(&self, hash: Hash) -> Option<Bytes> {
         let block = self
             .validator
-            .locked_or_staged_block(&self.situation(), hash);
+            .locked_or_staged_block(&self.local_view(), hash);
         block.map(Bytes::from)
     }
 
-    /// Updates the seals that the status exchange reports to each validator.
+    /// Updates the highest seal of each validator, from the staged draft and the newest recovery
+    /// record. The status exchange reports each seal back to its author, whose log may lack it.
     pub(super) fn note_seals(&self) {
-        let (staged, newest) = (
-            self.chain.recovery().staged(),
-            self.chain.recovery().newest_record(),
-        );
-        let drafts = staged.iter().filter_map(|s| s.draft.handover.as_deref());
-        let records = newest.iter().filter_map(|r| r.record.handover.as_deref());
-        let seals = highest_seals_in(drafts.chain(records)).into_iter();
-        let encode = |note| borsh::to_vec(&note).expect("writing to a Vec does not fail");
-        let seals = seals.map(|(author, note)| (author, Bytes::from(encode(note))));
-        self.facts(|facts| facts.seals = seals.collect());
+        let staged = self.chain.recovery().staged();
+        let newest_record = self.chain.recovery().newest_record();
+
+        let draft_handover = staged
+            .iter()
+            .filter_map(|staged| staged.draft.handover.as_deref());
+        let record_handover = newest_record
+            .iter()
+            .filter_map(|signed| signed.record.handover.as_deref());
+        let highest_seals = highest_seals_in(draft_handover.chain(record_handover));
+
+        let encoded_seals = highest_seals.into_iter().map(|(author, note)| {
+            let bytes = borsh::to_vec(&note).expect("writing to a Vec does not fail");
+            (author, Bytes::from(bytes))
+        });
+        self.facts(|facts| facts.seals = encoded_seals.collect());
     }
 }

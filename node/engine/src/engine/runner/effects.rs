@@ -1,12 +1,12 @@
-//! Effects of the validator, performed strictly in order.
+//! Performs the validator's effects, and updates what this node reports to peers about votes.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use axolotl_common::{Height, PublicKey, Round, crypto::random_bytes, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, Message, message::Payload};
+use axolotl_common::{Evidence, PublicKey, crypto::random_bytes, membership::MAX_MEMBERS};
+use axolotl_consensus::{Effect, LastVote, LogEntry, LogRecord, Message, message::Payload};
 use axolotl_ledger::block::encode_record;
 
 use super::Runner;
@@ -19,6 +19,7 @@ use crate::engine::{
 };
 
 impl Runner {
+    /// Queues a job for the worker, and cancels any preview that would needlessly delay the job.
     pub(super) async fn job(&mut self, job: Job) -> Result<(), EngineError> {
         self.previews.yield_to(&job);
         self.jobs
@@ -27,19 +28,16 @@ impl Runner {
             .map_err(|_| EngineError::WorkerEnded)
     }
 
-    /// Performs effects strictly in order.
+    /// Performs effects strictly in order, and then updates the status. Stops at the first error,
+    /// so that no message is sent after a failed write.
     pub(super) async fn perform(&mut self, effects: Vec<Effect>) -> Result<(), EngineError> {
-        let mut logged = false;
+        let mut has_appended = false;
+
         for effect in effects {
             match effect {
                 Effect::Append(record) => {
-                    logged = true;
-                    let (epoch, height) = (record.epoch, record.height);
-                    let appended = match record.entry {
-                        LogEntry::Seal => self.log.append_kept(epoch, height, &record.encode()),
-                        _ => self.log.append(epoch, height, &record.encode()),
-                    };
-                    appended?;
+                    has_appended = true;
+                    self.append_to_log(&record)?;
                 }
                 Effect::Flush => self.log.sync()?,
                 Effect::Broadcast(message) => self.broadcast(&message),
@@ -73,8 +71,10 @@ impl Runner {
                     .await?;
                 }
                 Effect::CancelBuild { height, round } => {
-                    let this = |build: &mut ((Height, Round), _)| build.0 == (height, round);
-                    if let Some((_, control)) = self.build.take_if(this) {
+                    let cancelled_build = self
+                        .build
+                        .take_if(|(built_for, _)| *built_for == (height, round));
+                    if let Some((_, control)) = cancelled_build {
                         control.cancel();
                     }
                 }
@@ -83,14 +83,14 @@ impl Runner {
                     round,
                     block,
                     block_bytes: bytes,
-                    time_limit: limit,
+                    time_limit,
                     ..
                 } => {
                     let control = Arc::default();
                     self.check = Some((block, Arc::clone(&control)));
                     let limit = CheckLimit {
                         control,
-                        deadline: limit.map(|limit| Instant::now() + limit),
+                        deadline: time_limit.map(|duration| Instant::now() + duration),
                     };
                     self.job(Job::Check {
                         height,
@@ -102,18 +102,24 @@ impl Runner {
                     .await?;
                 }
                 Effect::LiftCheckLimit { block, .. } => {
-                    if let Some((_, control)) = self.check.as_ref().filter(|c| c.0 == block) {
+                    if let Some((checked_block, control)) = &self.check
+                        && *checked_block == block
+                    {
                         control.lift();
                     }
                 }
                 Effect::CancelCheck { block, .. } => {
-                    if let Some((_, control)) = self.check.take_if(|check| check.0 == block) {
+                    let cancelled_check = self
+                        .check
+                        .take_if(|(checked_block, _)| *checked_block == block);
+                    if let Some((_, control)) = cancelled_check {
                         control.cancel();
                     }
                 }
                 Effect::ProposalFault { proposer, fault } => {
                     tracing::warn!(
-                        %proposer, fault = fault.code(),
+                        %proposer,
+                        fault = fault.code(),
                         "a validator proposed a block that this node could not vote for"
                     );
                     self.status.send_modify(|status| {
@@ -126,23 +132,14 @@ impl Runner {
                 } => {
                     self.job(Job::Commit { certificate, bytes }).await?;
                 }
-                Effect::StartSync { height_seen } => self.behind.send_modify(|behind| {
-                    *behind = height_seen.max(*behind);
+                Effect::StartSync { height_seen } => self.behind.send_modify(|highest_seen| {
+                    *highest_seen = height_seen.max(*highest_seen);
                 }),
-                Effect::Misbehaviour(evidence) => {
-                    let validator = *evidence.validator();
-                    self.note_misbehaviour(validator);
-                    tracing::error!(%validator, ?evidence, "a validator equivocates: {evidence}; the registry replaces it; without a registry, remove it from the \
-                         validator set");
-                    self.status.send_modify(|status| {
-                        if status.misbehaving.contains(&validator) {
-                            status.evidence.entry(validator).or_insert(evidence);
-                        }
-                    });
-                }
+                Effect::Misbehaviour(evidence) => self.report_equivocation(evidence),
                 Effect::AskHighestVotes => {
                     tracing::info!("asking the other validators for this node's last vote");
-                    // The answers count only while the status shows that this node waits for them.
+                    // Update the status first. The `Engine` handle may discard the answers unless
+                    // the status shows that the amnesia check waits for them.
                     self.note_round();
                     self.network.ask_statuses();
                 }
@@ -171,84 +168,129 @@ impl Runner {
                 Effect::Fatal(error) => return Err(error.into()),
             }
         }
-        let is_heavy_round = self.validator.driver().is_heavy_round();
-        if let Some(control) = self.heavy.take_if(|_| !is_heavy_round) {
+
+        // Stop building the leader's heavy block once consensus no longer waits for that block.
+        if !self.validator.driver().is_heavy_round()
+            && let Some(control) = self.heavy.take()
+        {
             control.cancel();
         }
-        if logged {
-            self.note_votes();
+
+        if has_appended {
+            self.publish_highest_votes();
         }
-        self.note_arrivals();
+        self.publish_vote_arrivals();
         self.note_round();
         Ok(())
     }
 
-    /// Sends a message whose loss costs only time.
+    /// Appends a record to the consensus log, without syncing it to disk.
+    fn append_to_log(&mut self, record: &LogRecord) -> Result<(), EngineError> {
+        let bytes = record.encode();
+        match record.entry {
+            // The log drops the records of old heights, but a seal must be kept for ever.
+            LogEntry::Seal => self.log.append_kept(record.epoch, record.height, &bytes)?,
+            _ => self.log.append(record.epoch, record.height, &bytes)?,
+        }
+        Ok(())
+    }
+
+    /// Logs the evidence against a validator, and adds it to the status.
+    fn report_equivocation(&self, evidence: Evidence) {
+        let validator = *evidence.validator();
+        self.note_misbehaviour(validator);
+        tracing::error!(
+            %validator,
+            ?evidence,
+            "a validator equivocates: {evidence}; the registry replaces it; without a registry, remove it from the \
+             validator set"
+        );
+
+        // The set of equivocators is bounded. Storing evidence only for its members bounds the
+        // evidence too.
+        self.status.send_modify(|status| {
+            if status.misbehaving.contains(&validator) {
+                status.evidence.entry(validator).or_insert(evidence);
+            }
+        });
+    }
+
+    /// Sends a preview or a notice to the peers. A failure is only logged, because losing such a
+    /// message merely costs time.
     pub(super) fn send_directly(&self, kind: &'static str, message: Vec<u8>) {
         if let Err(error) = self.network.publish_directly(message) {
             tracing::debug!(kind, %error, "a message was not sent");
         }
     }
 
-    /// Gossip is best effort: consensus sends its votes again.
+    /// Sends a consensus message of this node. A failure is only logged, because consensus repeats
+    /// its votes.
     fn broadcast(&mut self, message: &Message) {
         let bytes = message.encode();
-        let sent = match self.validator.driver().may_send_directly(message) {
-            true => self.network.publish_directly(bytes),
-            false => self.network.publish_consensus(bytes),
+        let outcome = if self.validator.driver().may_send_directly(message) {
+            self.network.publish_directly(bytes)
+        } else {
+            self.network.publish_consensus(bytes)
         };
-        if let Err(error) = sent {
+        if let Err(error) = outcome {
             tracing::warn!(%error, height = %message.height(), "cannot send a consensus message");
         }
+
         self.relay_contradicted(message);
     }
 
-    /// Relays the deferred messages with which this one disagrees.
+    /// Relays the deferred messages that `message` disagrees with.
     pub(super) fn relay_contradicted(&mut self, message: &Message) {
-        for due in self.deferred.observe(self.validator.driver(), message) {
-            self.relay(due);
+        for deferred in self.deferred.observe(self.validator.driver(), message) {
+            self.relay(deferred);
         }
     }
 
-    /// Sends a short message of the direct topic to every peer.
+    /// Relays a short message that arrived on the direct topic to every peer.
     pub(super) fn relay(&self, mut message: Message) {
-        // Gossip refuses bytes that it has seen, so a proposer could block their relay by sending them on both topics. Votes
-        // keep their number: there are too many for every node's copy to reach every engine.
+        // Give a proposal a random copy number. Gossip drops bytes that it has seen before, so a
+        // proposer could otherwise block the relay by sending the same bytes on both topics. Votes
+        // keep their number: they are too many for every node's copy to reach every engine.
         if matches!(message.payload, Payload::Proposal { .. }) {
             message.copy = u64::from_le_bytes(random_bytes());
         }
+
         if let Err(error) = self.network.publish_consensus(message.encode()) {
-            tracing::debug!(%error, height = %message.height(), "a consensus message was not relayed");
+            tracing::debug!(
+                %error,
+                height = %message.height(),
+                "a consensus message was not relayed"
+            );
         }
     }
 
-    /// Records a validator that has equivocated, for the status.
+    /// Adds a validator or the authority to the status as having equivocated.
     pub(super) fn note_misbehaviour(&self, key: PublicKey) {
         self.status.send_if_modified(|status| {
-            let room = status.misbehaving.len() < MAX_MEMBERS;
-            room && status.misbehaving.insert(key)
+            let has_room = status.misbehaving.len() < MAX_MEMBERS;
+            has_room && status.misbehaving.insert(key)
         });
     }
 
-    /// Updates the votes that the status exchange reports to each validator.
-    fn note_votes(&self) {
+    /// Updates the highest vote of every validator, which the status exchange reports back to that
+    /// validator for its amnesia check.
+    fn publish_highest_votes(&self) {
         let head = self.chain.head();
-        // A validator of the epoch before may still be at the block that ended it.
-        let before = head.previous_validators.iter();
-        let sets = std::iter::once(&head.validators).chain(before);
-        let members = sets.flat_map(|set| set.members());
-        let known = members.filter_map(|member| {
-            let vote = self
-                .validator
-                .driver()
-                .highest_vote_of(&member.public_key)?;
+        let driver = self.validator.driver();
+
+        // Include the previous epoch's validators, which may still be at that epoch's last block.
+        let validator_sets = std::iter::once(&head.validators).chain(&head.previous_validators);
+        let members = validator_sets.flat_map(|set| set.members());
+        let highest_votes = members.filter_map(|member| {
+            let vote = driver.highest_vote_of(&member.public_key)?;
             Some((member.public_key, encode_vote(vote)))
         });
-        self.facts(|facts| facts.votes = known.collect());
+
+        self.facts(|facts| facts.votes = highest_votes.collect());
     }
 
-    /// Updates the vote that the status exchange reports to one validator. The vote may have come too late to
-    /// be logged, but shows that its votes arrive.
+    /// Updates the highest vote that the status exchange reports back to one validator. The vote
+    /// may have come too late to be logged, but still shows the validator that its votes arrive.
     pub(super) fn note_vote_of(&self, validator: &PublicKey) {
         let Some(vote) = self.validator.driver().highest_vote_of(validator) else {
             return;
@@ -257,34 +299,36 @@ impl Runner {
         self.facts(|facts| facts.votes.insert(*validator, bytes));
     }
 
-    /// Records whose votes arrive.
-    fn note_arrivals(&self) {
-        let on_clock = |at: Duration| self.start + at;
+    /// Publishes when each validator's last vote arrived, and when this node last signed one.
+    fn publish_vote_arrivals(&self) {
         let driver = self.validator.driver();
-        let arrival = |last: &LastVote| {
-            let (round_trip, latency) = driver.latencies_of(&last.validator);
+        let to_instant = |consensus_time: Duration| self.start + consensus_time;
+        let to_arrival = |vote: &LastVote| {
+            let (round_trip, prevote_delay) = driver.latencies_of(&vote.validator);
             Arrival {
-                validator: last.validator,
-                height: last.height,
-                at: on_clock(last.last_seen_at),
-                missing_since: last.missing_since.map(on_clock),
-                unanswered_since: last.unanswered_since.map(on_clock),
+                validator: vote.validator,
+                height: vote.height,
+                at: to_instant(vote.last_seen_at),
+                missing_since: vote.missing_since.map(to_instant),
+                unanswered_since: vote.unanswered_since.map(to_instant),
                 round_trip,
-                latency,
+                latency: prevote_delay,
             }
         };
-        let signed = driver.last_signed();
-        let signed = signed.map(|last| ((last.epoch, last.height), on_clock(last.signed_at)));
+        let last_signed = driver
+            .last_signed()
+            .map(|vote| ((vote.epoch, vote.height), to_instant(vote.signed_at)));
+
         self.facts(|facts| {
             facts.arrivals.votes.clear();
-            let votes = driver.last_votes().map(arrival);
-            facts.arrivals.votes.extend(votes);
-            facts.arrivals.signed = signed;
+            let arrivals = driver.last_votes().map(to_arrival);
+            facts.arrivals.votes.extend(arrivals);
+            facts.arrivals.signed = last_signed;
         });
     }
 
-    /// Updates the data for the status exchange.
-    pub(super) fn facts<T>(&self, change: impl FnOnce(&mut StatusFacts) -> T) {
-        drop(change(&mut self.book.lock()));
+    /// Changes the data for the status exchange under its lock, and discards the closure's result.
+    pub(super) fn facts<T>(&self, update: impl FnOnce(&mut StatusFacts) -> T) {
+        drop(update(&mut self.book.lock()));
     }
 }

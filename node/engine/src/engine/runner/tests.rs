@@ -36,7 +36,7 @@ fn meet(starts: &[RegistryStart]) -> Directive {
 }
 
 #[tokio::test]
-async fn a_registry_that_is_met_before_the_replay_fences_others_and_learns_nothing() {
+async fn a_registry_accepted_before_the_replay_fences_others_and_gets_no_recovery_state() {
     let mut bench = Bench::new().await;
     for (start, refusal) in [(start(), None), (other_start(), Some("other_store"))] {
         let (reply, answer) = tokio::sync::oneshot::channel();
@@ -55,7 +55,7 @@ async fn a_registry_that_is_met_before_the_replay_fences_others_and_learns_nothi
 }
 
 #[tokio::test]
-async fn orders_of_the_wrong_registry_or_ballot_are_refused() {
+async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
     let mut bench = Bench::new().await;
     let why = bench.refused(survey(ballot(1), OLD)).await;
     assert_eq!(why, "other_start", "nobody was met");
@@ -94,7 +94,7 @@ async fn orders_of_the_wrong_registry_or_ballot_are_refused() {
 }
 
 #[tokio::test]
-async fn a_living_chain_is_not_sealed() {
+async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     // Just started.
@@ -135,7 +135,7 @@ async fn a_living_chain_is_not_sealed() {
 }
 
 #[tokio::test]
-async fn a_seal_outlives_the_process() {
+async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     // The process ends between promise and seal: nothing is sealed.
@@ -176,7 +176,7 @@ async fn a_seal_outlives_the_process() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_answer_for_its_votes_is_no_survivor() {
+async fn a_node_with_a_wrong_volume_damaged_log_or_lost_seal_refuses_to_seal() {
     // Another volume than the genesis names.
     let mut bench = Bench::with_volume(VolumeId([77; 16])).await;
     bench.obeyed(meet(&[start()])).await;
@@ -203,7 +203,7 @@ async fn a_node_that_cannot_answer_for_its_votes_is_no_survivor() {
 }
 
 #[tokio::test]
-async fn a_key_in_use_elsewhere_is_reported() {
+async fn a_node_that_sees_an_unknown_vote_by_its_own_key_is_unfit_even_after_a_restart() {
     let mut bench = Bench::new().await;
     for peer in [2, 3] {
         let (from, vote) = (key(peer).public(), None);
@@ -230,7 +230,7 @@ async fn a_key_in_use_elsewhere_is_reported() {
 }
 
 #[tokio::test]
-async fn a_recovery_without_a_lock_from_meeting_to_record() {
+async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_epoch() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     let own = *bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
@@ -316,7 +316,7 @@ async fn a_recovery_without_a_lock_from_meeting_to_record() {
 }
 
 #[tokio::test]
-async fn the_locked_block_is_adopted_by_its_holder_and_by_who_must_fetch_it() {
+async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_it() {
     let mut bench = Bench::new().await;
     let hash = bench.lock().await;
     bench.obeyed(meet(&[start()])).await;
@@ -382,7 +382,7 @@ async fn the_locked_block_is_adopted_by_its_holder_and_by_who_must_fetch_it() {
 }
 
 #[tokio::test]
-async fn a_chain_that_contradicts_a_record_ends_and_votes_no_more() {
+async fn a_record_that_contradicts_the_chain_ends_the_engine_and_marks_the_node_unfit() {
     let mut bench = Bench::new().await;
     let statements = [2, 3].map(|seed| bench.statement_of(seed, ballot(1)));
     let draft = bench.draft(ballot(1), &statements, None);
@@ -398,7 +398,7 @@ async fn a_chain_that_contradicts_a_record_ends_and_votes_no_more() {
 }
 
 #[tokio::test]
-async fn a_conflict_found_by_sync_ends_the_process_too() {
+async fn a_conflict_reported_by_the_worker_is_stored_and_ends_the_engine() {
     let mut bench = Bench::new().await;
     let two_blocks = ChainConflict::Epochs {
         block: Hash([1; 32]),
@@ -447,7 +447,7 @@ async fn peers_learn_of_a_record_when_they_connect() {
 }
 
 #[tokio::test]
-async fn a_validator_that_signs_two_things_in_one_place_is_reported() {
+async fn a_validator_that_signs_two_conflicting_precommits_is_reported() {
     let mut bench = Bench::new().await;
     let (block, liar) = (bench.lock().await, key(4));
     for vote in [Hash([1; 32]), Hash([2; 32])] {
@@ -465,7 +465,7 @@ async fn a_validator_that_signs_two_things_in_one_place_is_reported() {
 }
 
 #[tokio::test]
-async fn two_records_of_one_number_are_reported() {
+async fn a_second_record_for_the_same_epoch_is_refused_and_the_authority_is_reported() {
     let mut bench = Bench::new().await;
     let statements = [2, 3].map(|seed| bench.statement_of(seed, ballot(1)));
     let [first, second] = [1, 2].map(|attempt| {
@@ -486,7 +486,7 @@ async fn two_records_of_one_number_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consensus_does_not_start_at_a_height_whose_votes_were_dropped() {
+async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain() {
     let mut bench = Bench::new().await;
     for height in (1..=70).map(Height) {
         let (block, bytes) = (Hash([7; 32]), vec![7; 300 << 10].into());

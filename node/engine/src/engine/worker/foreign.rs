@@ -1,5 +1,5 @@
-//! Input that this node's votes have not decided: blocks from sync, records that take effect between
-//! blocks, and drafts of such records.
+//! The worker's jobs for data that does not come from this node's consensus: blocks and state from
+//! sync, epoch records that take effect between blocks, and drafts of such records.
 
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
@@ -18,28 +18,29 @@ use super::{ChainConflict, EngineError, Worker, base_fee_above, sender_state};
 use crate::sync::{ApplyError, ApplyFault};
 
 impl Worker {
+    /// Applies blocks from sync, up to the first one that is rejected. The blocks before that one
+    /// are kept and published.
     pub(super) fn apply(
         &mut self,
         blocks: &[SyncBlock],
         reply: oneshot::Sender<Result<Height, ApplyError>>,
     ) -> Result<(), EngineError> {
-        let before = self.chain.head();
+        let previous_head = self.chain.head();
         let mut mined = Vec::new();
-        let mut outcome = Ok(());
+
+        let mut first_fault = None;
         for sync_block in blocks {
-            match self.apply_one(sync_block, &mut mined)? {
-                Ok(()) => {}
-                Err(reason) => {
-                    outcome = Err(reason);
-                    break;
-                }
+            if let Err(fault) = self.apply_one(sync_block, &mut mined)? {
+                first_fault = Some(fault);
+                break;
             }
         }
-        self.publish_after(&before, &mined)?;
+        self.publish_if_changed(&previous_head, &mined)?;
+
         let tip = self.chain.head().height();
-        let answer = match outcome {
-            Ok(()) => Ok(tip),
-            Err(why) => Err(ApplyError { tip, why }),
+        let answer = match first_fault {
+            None => Ok(tip),
+            Some(fault) => Err(ApplyError { tip, why: fault }),
         };
         if reply.send(answer).is_err() {
             tracing::debug!("sync has stopped");
@@ -47,113 +48,143 @@ impl Worker {
         Ok(())
     }
 
+    /// Replaces the chain's state with one that state sync has copied, if the chain accepts it.
     pub(super) fn adopt(
         &mut self,
         copy: StateCopy,
         reply: oneshot::Sender<Option<Height>>,
     ) -> Result<(), EngineError> {
-        let adopted = self.chain.state_sync().adopt(copy)?;
-        if adopted {
+        let is_adopted = self.chain.state_sync().adopt(copy)?;
+        let new_height = if is_adopted {
             self.jump()?;
-        }
-        if reply
-            .send(adopted.then(|| self.chain.head().height()))
-            .is_err()
-        {
+            Some(self.chain.head().height())
+        } else {
+            None
+        };
+
+        if reply.send(new_height).is_err() {
             tracing::debug!("sync has stopped");
         }
         Ok(())
     }
 
-    /// Builds the state that no peer gave.
+    /// Builds the state from the genesis file and the block log, because no peer has provided one.
     pub(super) fn build_state(
         &mut self,
-        genesis: PathBuf,
+        genesis_path: PathBuf,
         reply: oneshot::Sender<()>,
     ) -> Result<(), EngineError> {
-        self.chain.build_state(GenesisState::File(genesis))?;
+        self.chain.build_state(GenesisState::File(genesis_path))?;
         self.jump()?;
+
         if reply.send(()).is_err() {
             tracing::debug!("nobody waits for the state any more");
         }
         Ok(())
     }
 
-    /// Has the pool check every sender, and publishes: nobody knows which accounts changed in the blocks that this thread did
-    /// not append.
+    /// Publishes a head that has jumped over blocks which the worker did not append. Any account
+    /// may have changed in those blocks, so the txpool first checks all its senders again.
     pub(super) fn jump(&mut self) -> Result<(), EngineError> {
         self.executed.clear();
-        let state = self.chain.state(self.chain.head().height());
-        let state = state.map_err(EngineError::NoState)?;
+
+        let state = self
+            .chain
+            .state(self.chain.head().height())
+            .map_err(EngineError::NoState)?;
         let params = self.chain.next_params();
-        let account = |address| sender_state(&params, &*state, address);
-        self.txpool.on_jump(&account, base_fee_above(&self.chain));
+        let read_sender = |address| sender_state(&params, &*state, address);
+        self.txpool
+            .on_jump(&read_sender, base_fee_above(&self.chain));
+
         self.publish(&[], false)
     }
 
-    /// Publishes if the tip or the epoch has changed.
-    fn publish_after(&mut self, before: &Head, mined: &[Tx]) -> Result<(), EngineError> {
+    /// Publishes the tip, if its block or its epoch differs from that of `previous_head`.
+    fn publish_if_changed(
+        &mut self,
+        previous_head: &Head,
+        mined: &[Tx],
+    ) -> Result<(), EngineError> {
         let tip = self.chain.tip();
-        let place = |head: &Head| (head.hash, head.validators.epoch());
-        if place(&tip) != place(before) {
-            self.executed.clear();
-            let began = Instant::now();
-            self.publish(mined, false)?;
-            let hashes = mined.iter().map(|tx| tx.hash().0);
-            self.metrics.spans().committed(hashes, None, began);
+        let is_unchanged = tip.hash == previous_head.hash
+            && tip.validators.epoch() == previous_head.validators.epoch();
+        if is_unchanged {
+            return Ok(());
         }
+
+        self.executed.clear();
+        let started_at = Instant::now();
+        self.publish(mined, false)?;
+
+        let hashes = mined.iter().map(|tx| tx.hash().0);
+        self.metrics.spans().committed(hashes, None, started_at);
         Ok(())
     }
 
-    /// Verifies, executes and appends one block, after the records ahead of it. The inner error is
-    /// the peer's fault.
+    /// Activates the epoch records that precede a block, and then verifies, executes and appends
+    /// the block. Adds its transactions to `mined`.
+    ///
+    /// The outer error is fatal. The inner error is the fault of the peer that sent the block.
     fn apply_one(
         &mut self,
         sync_block: &SyncBlock,
         mined: &mut Vec<Tx>,
     ) -> Result<Result<(), ApplyFault>, EngineError> {
-        let (height, chain) = (sync_block.height(), self.chain.clone());
-        let leaves_living_chain = |record| self.has_decided && self.is_restart_alone(record);
-        if height == self.next_height() && sync_block.records.iter().any(leaves_living_chain) {
+        let height = sync_block.height();
+        let chain = self.chain.clone();
+
+        // The authority's key may be stolen. So once this process has seen votes decide a block, it
+        // does not abandon that live chain for a restart which only the authority vouches for.
+        let abandons_live_chain =
+            |record| self.has_decided && self.is_restart_by_authority_alone(record);
+        if height == self.next_height() && sync_block.records.iter().any(abandons_live_chain) {
             let why = InvalidRecord::from(RestartFault::ChainHasContinued).into();
             return Ok(Err(Rejection::Record { height, why }.into()));
         }
+
         let raw = RawBlock {
             records: sync_block.records.iter().cloned().map(Arc::new).collect(),
             block: sync_block.block.clone(),
             proof: sync_block.proof.clone(),
         };
+        // Consensus may have executed the same block already.
         let execute = |hash: &B256| match self.kept(hash) {
-            Some(kept) => Ok(Ok(kept.executed)),
+            Some(cached) => Ok(Ok(cached.executed)),
             None => self.execution(&raw.block, &Unlimited),
         };
+
         match chain.importer().apply(&raw, execute)? {
+            Ok(transactions) => {
+                mined.extend(transactions);
+                Ok(Ok(()))
+            }
             Err(Rejection::Record {
-                why: RecordRejection::Conflict(why),
+                why: RecordRejection::Conflict(conflict),
                 ..
-            }) => Err(EngineError::Conflict(ChainConflict::Blocks(why))),
-            applied => Ok(applied
-                .map(|transactions| mined.extend(transactions))
-                .map_err(Into::into)),
+            }) => Err(EngineError::Conflict(ChainConflict::Blocks(conflict))),
+            Err(rejection) => Ok(Err(rejection.into())),
         }
     }
 
-    /// Returns whether the authority alone answers for a restart. Its key may be stolen, so that no node leaves a living
-    /// chain for such a record.
-    fn is_restart_alone(&self, record: &SignedRecord) -> bool {
+    /// Returns whether a record restarts the chain, and no offline keys oversee the authority that
+    /// signed it.
+    fn is_restart_by_authority_alone(&self, signed: &SignedRecord) -> bool {
         let authorities = &self.chain.spec().authorities;
-        record.record.kind == RecordKind::Restart && authorities.offline_keys.is_none()
+        signed.record.kind == RecordKind::Restart && authorities.offline_keys.is_none()
     }
 
-    /// Activates a record. A conflict and a failing store are fatal; the inner error covers all other
-    /// faults.
+    /// Puts a record into force, and adds the transactions of the block that it adopts to `mined`.
+    ///
+    /// The outer error is fatal: a conflict, or a failing store. The inner error is any other
+    /// reason to reject the record.
     fn activate(
         &mut self,
         record: &SignedRecord,
-        block: Option<&[u8]>,
+        adopted_block: Option<&[u8]>,
         mined: &mut Vec<Tx>,
     ) -> Result<Result<Activated, RecordRejection>, EngineError> {
-        match self.chain.recovery().activate(record, block) {
+        match self.chain.recovery().activate(record, adopted_block) {
             Ok(activated) => {
                 if let Activated::Now {
                     adopted: Some(adopted),
@@ -163,44 +194,49 @@ impl Worker {
                 }
                 Ok(Ok(activated))
             }
-            Err(RecordError::Rejected(RecordRejection::Conflict(why))) => {
-                Err(EngineError::Conflict(ChainConflict::Blocks(why)))
+            Err(RecordError::Rejected(RecordRejection::Conflict(conflict))) => {
+                Err(EngineError::Conflict(ChainConflict::Blocks(conflict)))
             }
-            Err(RecordError::Rejected(why)) => Ok(Err(why)),
+            Err(RecordError::Rejected(rejection)) => Ok(Err(rejection)),
             Err(RecordError::Storage(error)) => Err(error.into()),
         }
     }
 
+    /// Puts a record into force, publishes the resulting head, and only then replies.
     pub(super) fn on_record(
         &mut self,
         record: &SignedRecord,
-        block: Option<&[u8]>,
+        adopted_block: Option<&[u8]>,
         reply: oneshot::Sender<Result<Activated, RecordRejection>>,
     ) -> Result<(), EngineError> {
-        let (before, mut mined) = (self.chain.head(), Vec::new());
-        let outcome = self.activate(record, block, &mut mined)?;
-        self.publish_after(&before, &mined)?;
+        let previous_head = self.chain.head();
+        let mut mined = Vec::new();
+        let outcome = self.activate(record, adopted_block, &mut mined)?;
+        self.publish_if_changed(&previous_head, &mined)?;
+
         if reply.send(outcome).is_err() {
             tracing::debug!("nobody waits for what became of a record");
         }
         Ok(())
     }
 
+    /// Stores the draft of a recovery record on disk, with the block that it adopts.
     pub(super) fn stage(
         &mut self,
         ballot: Ballot,
         draft: &EpochRecord,
-        block: Option<&[u8]>,
+        adopted_block: Option<&[u8]>,
         reply: oneshot::Sender<Result<(), RecordRejection>>,
     ) -> Result<(), EngineError> {
-        let outcome = match self.chain.recovery().stage(ballot, draft, block) {
+        let outcome = match self.chain.recovery().stage(ballot, draft, adopted_block) {
             Err(RecordError::Storage(error)) => return Err(error.into()),
-            Err(RecordError::Rejected(why)) => Err(why),
+            Err(RecordError::Rejected(rejection)) => Err(rejection),
             Ok(()) => Ok(()),
         };
         if let Err(RecordRejection::AdoptedBlock(why)) = &outcome {
             tracing::error!(epoch = %draft.number, %why, "the block to be adopted is invalid");
         }
+
         if reply.send(outcome).is_err() {
             tracing::debug!("nobody waits for what was staged");
         }

@@ -1,4 +1,8 @@
-//! The attempt of a heavy transaction in a block of its own, and the verdict on one that does not finish.
+//! Builds heavy blocks, and decides what happens to a transaction that does not finish in one.
+//!
+//! A transaction is *heavy* if it is too slow for an ordinary block. It then gets a *heavy block*
+//! of its own, with a longer timeout. If it exceeds its limits there too, it is *set aside*:
+//! removed from the txpool, and refused from then on.
 
 #[cfg(test)]
 mod tests;
@@ -20,13 +24,16 @@ use axolotl_txpool::{BestTransactions, TxPool};
 
 use super::{Control, base_fee_above};
 
-/// Builds heavy blocks, for this node or beside the leader.
+/// Builds heavy blocks, either as the leader or at the same time as the leader.
 pub(super) struct HeavyBuilder {
+    /// Limit on the wall time of one attempt.
     timeout: Duration,
+    /// Limit on the CPU time of a transaction.
     cpu_time: Duration,
-    /// CPU time of the unfinished attempts of transactions above the gas cap. On a busy machine none of them might reach the limit.
+    /// The total CPU time of the unfinished attempts of each transaction above the gas cap. The
+    /// attempts are added up because, on a busy machine, no single one might reach the limit.
     spent: BTreeMap<B256, Duration>,
-    /// Transactions of the pool that were too slow for one ordinary block.
+    /// The transactions in the txpool that have been too slow for exactly one ordinary block.
     missed_once: BTreeSet<B256>,
 }
 
@@ -42,12 +49,15 @@ impl Default for HeavyBuilder {
 }
 
 impl HeavyBuilder {
-    /// Marks a transaction as heavy when it is too slow for a second ordinary block. Once may be a stall of the machine, and the
-    /// queue of heavy ones can be long.
+    /// Records the transactions that were too slow for an ordinary block, and marks them as heavy
+    /// the second time. A single miss may be due to a stall of the machine, and a transaction that
+    /// is wrongly marked could wait long in the queue of heavy ones.
     pub(super) fn note_too_slow(&mut self, txpool: &TxPool, hashes: Vec<B256>) {
         self.missed_once.retain(|hash| txpool.contains(hash));
+
         for hash in hashes {
-            if self.missed_once.remove(&hash) {
+            let has_missed_before = self.missed_once.remove(&hash);
+            if has_missed_before {
                 txpool.mark_heavy(&hash);
             } else {
                 self.missed_once.insert(hash);
@@ -55,7 +65,8 @@ impl HeavyBuilder {
         }
     }
 
-    /// Returns the block with this transaction, or without it if it does not finish. One that exceeds its limits is set aside.
+    /// Builds a block that holds only `tx`, or an empty block if `tx` does not finish. A
+    /// transaction that exceeds its limits is set aside.
     pub(super) fn build(
         &mut self,
         (chain, txpool): (&Chain, &TxPool),
@@ -65,6 +76,7 @@ impl HeavyBuilder {
     ) -> Result<ExecutedBlock, ExecutionError> {
         let hash = tx.hash();
         txpool.bound_sender_of(&hash);
+
         let limit = HeavyLimit {
             control,
             deadline: Instant::now() + self.timeout,
@@ -77,35 +89,53 @@ impl HeavyBuilder {
             is_interrupted: false,
         };
         let built = chain.build(attributes, &mut source, &limit)?;
-        if source.is_interrupted || !built.block.transactions.is_empty() {
+
+        // Other heavy transactions must wait out the pause that follows a heavy block. The txpool
+        // must not count the empty blocks of that pause against them.
+        let was_executed = source.is_interrupted || !built.block.transactions.is_empty();
+        if was_executed {
             txpool.excuse_empty_blocks(MAX_HEAVY_PAUSE);
         }
         if source.is_interrupted {
-            let mut spent = self.cpu_time.saturating_sub(limit.cpu.left());
-            if !limit.fits_gas_cap {
-                self.spent.retain(|hash, _| txpool.contains(hash));
-                spent += self.spent.get(&hash).copied().unwrap_or_default();
-                self.spent.insert(hash, spent);
-            }
-            // While the round lasts, only a limit of the transaction stops it.
-            if !limit.is_round_over() || spent >= self.cpu_time {
-                txpool.set_aside(&hash);
-            } else {
-                tracing::warn!(%hash, "a heavy transaction did not finish within its round, and will be retried; check the machine's load");
-            }
+            self.set_aside_or_retry(txpool, hash, &limit);
         }
-        match control.is_cancelled() {
-            true => Err(ExecutionError::Interrupted),
-            false => Ok(built),
+
+        if control.is_cancelled() {
+            return Err(ExecutionError::Interrupted);
+        }
+        Ok(built)
+    }
+
+    /// Sets an interrupted transaction aside if its own cost is to blame. If the machine was merely
+    /// too busy, leaves the transaction in the txpool for another attempt.
+    fn set_aside_or_retry(&mut self, txpool: &TxPool, hash: B256, limit: &HeavyLimit<'_>) {
+        let mut cpu_time_used = self.cpu_time.saturating_sub(limit.cpu.left());
+        if !limit.fits_gas_cap {
+            self.spent.retain(|hash, _| txpool.contains(hash));
+            cpu_time_used += self.spent.get(&hash).copied().unwrap_or_default();
+            self.spent.insert(hash, cpu_time_used);
+        }
+
+        // Before the round is over, nothing but the transaction's own limits can interrupt it.
+        let has_hit_own_limit = !limit.is_round_over();
+        if has_hit_own_limit || cpu_time_used >= self.cpu_time {
+            txpool.set_aside(&hash);
+        } else {
+            tracing::warn!(
+                %hash,
+                "a heavy transaction did not finish within its round, and will be retried; check the machine's load"
+            );
         }
     }
 }
 
+/// The time limit of a heavy transaction: the round's deadline and, above the gas cap, CPU time.
 struct HeavyLimit<'a> {
     control: &'a Control,
     deadline: Instant,
     cpu: CpuBudget,
-    /// Gas bounds the work of such a transaction, so a slow CPU gets the whole timeout for it.
+    /// Whether the transaction's gas limit is within the cap. Gas then bounds its work, so a slow
+    /// CPU may use the whole timeout for it.
     fits_gas_cap: bool,
 }
 
@@ -131,10 +161,10 @@ impl TimeLimit for HeavyLimit<'_> {
     }
 }
 
-/// Hands out one transaction.
+/// A source of transactions that yields a single one.
 struct Alone {
     tx: Option<Tx>,
-    /// Gets the reason why it is invalid.
+    /// Used only to report to the txpool why the transaction was skipped or discarded.
     pool: BestTransactions,
     is_interrupted: bool,
 }
@@ -144,12 +174,12 @@ impl TxSource for Alone {
         self.tx.take()
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
-        self.pool.skip_sender(tx, why);
+    fn skip_sender(&mut self, tx: &Tx, reason: &SkipReason) {
+        self.pool.skip_sender(tx, reason);
     }
 
-    fn discard(&mut self, tx: &Tx, why: &TransactionError) {
-        self.pool.discard(tx, why);
+    fn discard(&mut self, tx: &Tx, error: &TransactionError) {
+        self.pool.discard(tx, error);
     }
 
     fn interrupted(&mut self, _: &Tx) {

@@ -1,8 +1,12 @@
-//! Time limits of building and checking blocks.
+//! Time limits for building and checking blocks.
 //!
-//! The runner keeps a [`Control`] of each build and check that it asks for, and cancels it when its
-//! result is not needed any more: the thread checks it between any two expensive steps of the EVM, so
-//! that commits never wait behind an execution.
+//! The runner keeps a [`Control`] for each build and check that it requests, and cancels the job
+//! when the result is no longer needed. The worker reads the control between any two expensive
+//! steps of the EVM, so a commit never has to wait behind a useless execution.
+//!
+//! A build has a time *budget*, of which each transaction gets a *slice*. A transaction that is
+//! interrupted had a *fair attempt* if it got a full slice of a budget that is not too small. Only
+//! fair attempts count towards marking the transaction as heavy.
 
 use std::{
     cell::Cell,
@@ -19,16 +23,18 @@ use axolotl_txpool::BestTransactions;
 
 use super::root_cost::RootCost;
 
-/// Share of a block's time that a transaction gets at its first attempt: one that does not end in it
-/// leaves as much for others.
-const FIRST_ATTEMPT_SHARE: u32 = 2;
-/// A block with less than this share of the largest budget is too small to show that a transaction is heavy.
-const FAIR_BUDGET_SHARE: u32 = 4;
-/// Once transactions that were interrupted have used up their share of a block, the rest of it is for
-/// those that cannot take long: at the slowest rate known (10 gas in a microsecond) 30 ms.
-const SMALL_GAS: u64 = 300_000;
+/// The budget divided by this number is a full slice. A transaction that does not finish in its
+/// slice then leaves as much time again for the others.
+const SLICE_DIVISOR: u32 = 2;
+/// The largest possible budget divided by this number is the smallest budget that can show a
+/// transaction to be heavy.
+const FAIR_BUDGET_DIVISOR: u32 = 4;
+/// The highest gas limit of a transaction that cannot take long: 30 ms at the slowest known rate of
+/// 10 gas per microsecond. Once interrupted transactions have wasted a full slice, the rest of the
+/// block takes only such transactions.
+const MAX_QUICK_TRANSACTION_GAS: u64 = 300_000;
 
-/// The runner's control over a build or check.
+/// Lets the runner cancel a build or check on the worker's thread, or lift a check's time limit.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Control {
     cancelled: AtomicBool,
@@ -41,7 +47,7 @@ impl Control {
         self.cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Removes the limit: the block is executed to its end.
+    /// Removes the time limit, so that the block is executed to its end.
     pub(in crate::engine) fn lift(&self) {
         self.unlimited.store(true, Ordering::Relaxed);
     }
@@ -51,15 +57,16 @@ impl Control {
     }
 }
 
-/// The limit of a check. Without one it can still be cancelled.
+/// The time limit of a check. A check without a deadline can still be cancelled.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct CheckLimit {
     pub(in crate::engine) control: Arc<Control>,
+    /// `None` if a quorum supported the block when the check was requested.
     pub(in crate::engine) deadline: Option<Instant>,
 }
 
 impl CheckLimit {
-    /// Returns whether the block has no quorum behind it.
+    /// Returns whether the deadline applies, which is the case until a quorum supports the block.
     pub(super) fn is_limited(&self) -> bool {
         self.deadline.is_some() && !self.control.unlimited.load(Ordering::Relaxed)
     }
@@ -70,10 +77,13 @@ impl TimeLimit for CheckLimit {
         if self.control.is_cancelled() {
             return Some(Duration::ZERO);
         }
-        match self.deadline.filter(|_| self.is_limited()) {
-            Some(deadline) => Some(deadline.saturating_duration_since(Instant::now())),
-            // Not `None`: the EVM would not check the control any more.
-            None => Some(Duration::MAX),
+
+        match self.deadline {
+            Some(deadline) if self.is_limited() => {
+                Some(deadline.saturating_duration_since(Instant::now()))
+            }
+            // With `None` the EVM would stop asking, and could no longer be cancelled.
+            _ => Some(Duration::MAX),
         }
     }
 
@@ -82,17 +92,19 @@ impl TimeLimit for CheckLimit {
     }
 }
 
-/// The limit of a build: that of the block, and within it that of each transaction.
+/// The time limits of a build: one for the whole block, and within it one for each transaction.
 #[derive(Debug)]
 pub(super) struct BuildLimit<'a> {
     control: &'a Control,
+    /// When the block stops taking transactions. It moves earlier as time is reserved for roots.
     block: Cell<Instant>,
-    /// `None` before the first transaction: the mandatory parts of a block have no limit.
+    /// When the current transaction is interrupted. It is `None` before the first transaction,
+    /// because the mandatory parts of a block have no time limit.
     transaction: Cell<Option<Instant>>,
     root_cost: RootCost,
-    /// Accounts and slots that the block changes.
+    /// The number of accounts and storage slots that the block changes so far.
     keys: Cell<u32>,
-    /// When the last transaction ended: the roots are computed next.
+    /// When the last transaction ended. After the final one, the computation of the roots starts.
     executed: Cell<Instant>,
 }
 
@@ -109,12 +121,13 @@ impl<'a> BuildLimit<'a> {
         }
     }
 
-    /// Returns how long the roots of the block that was just built took.
+    /// Returns how long the roots took to compute. Call this right after the build.
     pub(super) fn roots_time(&self) -> Duration {
         self.executed.get().elapsed()
     }
 
-    /// Returns the cost of roots, updated by those of the block that was just built.
+    /// Returns the estimated cost of roots, updated with this block's. Call this right after the
+    /// build.
     pub(super) fn measured_root_cost(&self) -> RootCost {
         let mut cost = self.root_cost;
         cost.record(self.keys.get(), self.roots_time());
@@ -137,49 +150,54 @@ impl TimeLimit for BuildLimit<'_> {
         self.transaction.get().is_some()
     }
 
-    fn reserve(&self, keys: u32) {
-        let (block, time) = (self.block.get(), self.root_cost.of(keys));
-        self.block.set(block.checked_sub(time).unwrap_or(block));
-        self.keys.set(self.keys.get().saturating_add(keys));
+    fn reserve(&self, key_count: u32) {
+        let deadline = self.block.get();
+        let reserved_time = self.root_cost.of(key_count);
+        self.block
+            .set(deadline.checked_sub(reserved_time).unwrap_or(deadline));
+
+        self.keys.set(self.keys.get().saturating_add(key_count));
         self.executed.set(Instant::now());
     }
 }
 
-/// Hands out transactions until the time of the block is over, and records those that exceeded their
-/// own.
+/// A source that yields the txpool's best transactions until the block's budget is used up, and
+/// records those that do not finish in their slice.
 pub(super) struct Timed<'a> {
     inner: BestTransactions,
     limit: &'a BuildLimit<'a>,
-    /// Gets the preview, and the number of keys in its roots.
+    /// Called when the block has all its transactions, with the preview and the number of trie keys
+    /// that the block changes.
     on_closed: &'a dyn Fn(&Block, usize),
     budget: Duration,
-    /// See [`FAIR_BUDGET_SHARE`].
+    /// Whether the budget is large enough for fair attempts. See [`FAIR_BUDGET_DIVISOR`].
     is_fair: bool,
-    /// When the transaction handed out last began.
+    /// When the current transaction started.
     began: Instant,
-    /// Time that it was given.
+    /// The time that the current transaction was given.
     slice: Duration,
-    /// Time of transactions that were interrupted.
+    /// The total time spent on interrupted transactions.
     lost: Duration,
-    /// Those of them that had a fair attempt.
+    /// The interrupted transactions that had a fair attempt.
     pub(super) too_slow: Vec<B256>,
 }
 
 impl<'a> Timed<'a> {
-    /// `most` is the largest budget that a block may have.
+    /// Creates the source for one block. `max_budget` is the largest budget that a block may have.
     pub(super) fn new(
-        inner: BestTransactions,
+        candidates: BestTransactions,
         limit: &'a BuildLimit<'a>,
-        (budget, most): (Duration, Duration),
+        budget: Duration,
+        max_budget: Duration,
         on_closed: &'a dyn Fn(&Block, usize),
     ) -> Self {
         let now = Instant::now();
         Self {
-            inner,
+            inner: candidates,
             limit,
             on_closed,
             budget,
-            is_fair: budget >= most / FAIR_BUDGET_SHARE,
+            is_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
             began: now,
             slice: Duration::ZERO,
             lost: Duration::ZERO,
@@ -187,8 +205,8 @@ impl<'a> Timed<'a> {
         }
     }
 
-    fn first_attempt(&self) -> Duration {
-        self.budget / FIRST_ATTEMPT_SHARE
+    fn full_slice(&self) -> Duration {
+        self.budget / SLICE_DIVISOR
     }
 }
 
@@ -197,34 +215,40 @@ impl TxSource for Timed<'_> {
         loop {
             let now = Instant::now();
             self.limit.executed.set(now);
-            let left = self.limit.block.get().saturating_duration_since(now);
-            if left.is_zero() || self.limit.control.is_cancelled() {
+            let time_left = self.limit.block.get().saturating_duration_since(now);
+            if time_left.is_zero() || self.limit.control.is_cancelled() {
                 return None;
             }
+
             let tx = self.inner.next()?;
             self.began = now;
-            if self.lost >= self.first_attempt() && tx.gas_limit() > SMALL_GAS {
+
+            // Keep the rest of the budget for quick transactions, or a few slow ones could leave
+            // every block empty.
+            let has_wasted_full_slice = self.lost >= self.full_slice();
+            if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
                 self.inner.skip_sender(&tx, &SkipReason::Time);
                 continue;
             }
-            self.slice = left.min(self.first_attempt());
+
+            self.slice = time_left.min(self.full_slice());
             self.limit.transaction.set(Some(now + self.slice));
             return Some(tx);
         }
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
-        self.inner.skip_sender(tx, why);
+    fn skip_sender(&mut self, tx: &Tx, reason: &SkipReason) {
+        self.inner.skip_sender(tx, reason);
     }
 
-    fn discard(&mut self, tx: &Tx, why: &TransactionError) {
-        self.inner.discard(tx, why);
+    fn discard(&mut self, tx: &Tx, error: &TransactionError) {
+        self.inner.discard(tx, error);
     }
 
     fn closed(&mut self, preview: &Block) {
-        // Each transaction is a key in the tries of transactions and receipts.
-        let keys = self.limit.keys.get() as usize + preview.transactions.len();
-        (self.on_closed)(preview, keys);
+        // Each transaction counts as one more key, for the tries of transactions and receipts.
+        let key_count = self.limit.keys.get() as usize + preview.transactions.len();
+        (self.on_closed)(preview, key_count);
     }
 
     fn interrupted(&mut self, tx: &Tx) {
@@ -233,10 +257,12 @@ impl TxSource for Timed<'_> {
         if self.limit.control.is_cancelled() {
             return;
         }
-        // A transaction that came when little time was left, or in a small block, had no fair attempt.
-        // An attempt counts by the time that it was given, not by what it used: a precompiled contract
-        // that cannot end in it is not started.
-        if self.is_fair && self.slice >= self.first_attempt() {
+
+        // A transaction is not to blame if the block's budget was small, or little of it was left.
+        // Judge by the time that the transaction was given, not by the time that it used: a
+        // precompile that cannot finish within the slice is not even started.
+        let had_fair_attempt = self.is_fair && self.slice >= self.full_slice();
+        if had_fair_attempt {
             self.too_slow.push(tx.hash());
         }
     }

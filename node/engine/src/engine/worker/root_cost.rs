@@ -1,6 +1,8 @@
-//! The measured cost of a block's roots, which the builder reserves from its time budget.
+//! Estimates how long a block's trie roots take to compute, so that the builder can reserve that
+//! time from its budget. A *key* is an account or storage slot that the block changes.
 //!
-//! It is wall time, as the timeouts are. It has no margin for slower validators, because the budget has one.
+//! The estimate is in wall time, like the timeouts of consensus. It has no margin for slower
+//! validators, because the budget already has one.
 
 #[cfg(test)]
 mod tests;
@@ -9,14 +11,16 @@ use std::time::Duration;
 
 use axolotl_ledger::MAX_ROOT_TIME_PER_KEY;
 
-/// Least time for a key. It bounds the keys of a block whose state is much slower to read than that of the blocks before.
+/// Lower bound of the estimate. It limits the keys of a block whose state turns out to be much
+/// slower to read than that of the previous blocks.
 const MIN_TIME_PER_KEY: Duration = Duration::from_micros(20);
-/// In a smaller block the fixed costs dominate.
+/// Blocks with fewer keys are not sampled, because fixed costs dominate their time.
 const MIN_SAMPLE_KEYS: u32 = 64;
-/// One block makes up one part in this many of the estimate, so that a single stall does not shrink the next blocks much.
-const SAMPLE_PARTS: u32 = 4;
+/// A new sample gets the reciprocal of this number as its weight in the average, so that a single
+/// stall does not shrink the next blocks much.
+const SAMPLE_WEIGHT_DIVISOR: u32 = 4;
 
-/// The time to reserve for each account or slot that a block changes: a moving average, which includes the roots of
+/// The time to reserve for each key. It is a moving average, and includes the time for the roots of
 /// transactions and receipts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RootCost(Duration);
@@ -28,17 +32,17 @@ impl Default for RootCost {
 }
 
 impl RootCost {
-    /// Returns the time to reserve for so many keys.
-    pub(super) fn of(self, keys: u32) -> Duration {
-        self.0.saturating_mul(keys)
+    /// Returns the time to reserve for `key_count` keys.
+    pub(super) fn of(self, key_count: u32) -> Duration {
+        self.0.saturating_mul(key_count)
     }
 
-    /// Records how long the roots of a block with so many keys took.
-    pub(super) fn record(&mut self, keys: u32, took: Duration) {
-        if keys < MIN_SAMPLE_KEYS {
+    /// Updates the average with the time that the roots of a block with `key_count` keys took.
+    pub(super) fn record(&mut self, key_count: u32, duration: Duration) {
+        if key_count < MIN_SAMPLE_KEYS {
             return;
         }
-        let measured = (took / keys).clamp(MIN_TIME_PER_KEY, MAX_ROOT_TIME_PER_KEY);
-        self.0 = (self.0 * (SAMPLE_PARTS - 1) + measured) / SAMPLE_PARTS;
+        let sample = (duration / key_count).clamp(MIN_TIME_PER_KEY, MAX_ROOT_TIME_PER_KEY);
+        self.0 = (self.0 * (SAMPLE_WEIGHT_DIVISOR - 1) + sample) / SAMPLE_WEIGHT_DIVISOR;
     }
 }

@@ -149,7 +149,7 @@ fn certificate(block: &mut SyncBlock) -> &mut CommitCertificate {
 type Spoil = fn(&mut SyncBlock, &Chain, &KeyPair);
 
 #[test]
-fn blocks_from_sync_are_taken_up_to_the_first_that_is_false() {
+fn blocks_from_sync_are_applied_up_to_the_first_invalid_one() {
     let stranger = KeyPair::from_seed(&[9; 32]);
     let spoil: [(&str, Spoil); 6] = [
         ("no signature", |block, _, _| {
@@ -192,7 +192,7 @@ fn blocks_from_sync_are_taken_up_to_the_first_that_is_false() {
 }
 
 #[test]
-fn consensus_and_sync_may_bring_the_same_block() {
+fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() {
     let mut world = world();
     let blocks = world.blocks.clone();
     assert_eq!(world.apply(&blocks[..2]).ok(), Some(Height(2)));
@@ -216,7 +216,7 @@ fn consensus_and_sync_may_bring_the_same_block() {
 }
 
 #[test]
-fn a_proposed_block_is_judged() {
+fn a_proposed_block_is_valid_only_if_it_decodes_and_matches_its_hash() {
     let mut world = world();
     let good = world.blocks[0].clone();
     let hash = good.proof.block().unwrap();
@@ -236,7 +236,7 @@ fn a_proposed_block_is_judged() {
 }
 
 #[test]
-fn a_proposer_whose_clock_is_an_hour_ahead_is_voted_against() {
+fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     let far = unix_now_s() + 3_600;
     let mut world = world_at(far);
     let blocks = world.blocks.clone();
@@ -282,7 +282,7 @@ fn a_proposer_whose_clock_is_an_hour_ahead_is_voted_against() {
 }
 
 #[test]
-fn a_head_in_the_future_admits_its_own_time_and_no_later_one() {
+fn a_child_of_a_head_in_the_future_may_have_its_timestamp_but_no_later_one() {
     let far = unix_now_s() + 3_600;
     let mut world = world_at(far);
     let dir = tempfile::tempdir().unwrap();
@@ -304,7 +304,7 @@ fn a_head_in_the_future_admits_its_own_time_and_no_later_one() {
 }
 
 #[test]
-fn a_proposer_whose_clock_is_an_hour_behind_is_no_trouble() {
+fn a_block_an_hour_behind_the_clock_is_valid() {
     let mut world = world_at(unix_now_s() - 3_600);
     let blocks = world.blocks.clone();
     for block in &blocks {
@@ -339,7 +339,7 @@ impl World {
 }
 
 #[test]
-fn a_preview_yields_the_proposed_block_and_no_verdict() {
+fn a_preview_on_the_tip_caches_the_finished_block_and_sends_no_verdict() {
     let mut world = world();
     world.preview(1);
     assert!(world.worker.executed.is_empty(), "not on the tip");
@@ -355,7 +355,7 @@ fn a_preview_yields_the_proposed_block_and_no_verdict() {
 }
 
 #[test]
-fn a_preview_does_not_bypass_the_clock() {
+fn a_preview_an_hour_ahead_of_the_clock_is_not_executed() {
     let mut world = world_at(unix_now_s() + 3_600);
     world.preview(0);
     assert!(world.worker.executed.is_empty());

@@ -1,4 +1,6 @@
-//! What is asked of the peer whose state is copied.
+//! The requests that state sync sends to the peer whose state it downloads.
+//!
+//! The *served block* is the block whose state the peer serves.
 
 use std::{
     sync::{
@@ -18,18 +20,22 @@ use borsh::BorshDeserialize;
 use super::Failure;
 use crate::sync::{Source, Sources, repeat_declined};
 
-/// A peer whose checkpoint is of an old epoch writes a new one, once it has a block of the new epoch: within 5 s on an idle
-/// chain. It is asked again so often, at this interval.
-const EPOCH_ATTEMPTS: u32 = 20;
-const EPOCH_INTERVAL: Duration = Duration::from_millis(500);
+/// Limit on the requests for a served block while the peer's checkpoint is from an old epoch. The
+/// peer writes a new checkpoint once it has a block of the new epoch, which takes up to 5 s on an
+/// idle chain.
+const MAX_CHECKPOINT_ATTEMPTS: u32 = 20;
+/// Interval between those requests.
+const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A copy from one peer.
+/// Sends the requests of one attempt at state sync to one peer, and counts the bytes received.
 #[derive(Clone)]
 pub(super) struct Session {
+    /// All sources of this node, for data that the peer may lack.
     pub(super) sources: Sources,
+    /// The peer, as a source.
     pub(super) source: Arc<dyn Source>,
     pub(super) peer: PublicKey,
-    /// Bytes of its answers so far.
+    /// Size of the peer's answers so far, shared by all clones.
     received: Arc<AtomicU64>,
 }
 
@@ -43,96 +49,121 @@ impl Session {
         }
     }
 
-    /// Bytes of its answers so far.
+    /// Returns the size of the peer's answers so far.
     pub(super) fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
     }
 
+    /// Sends a request, and returns the decoded but unverified answer.
     pub(super) async fn ask(&self, request: &SnapshotRequest) -> Result<SnapshotAnswer, Failure> {
-        let request = borsh::to_vec(request).expect("writing to a Vec does not fail");
-        let request = Bytes::from(request);
-        let answer = repeat_declined(|| self.source.state(request.clone())).await;
-        let answer = answer.map_err(Failure::Request)?;
-        let answer = answer.ok_or(Failure::NotServed)?;
+        let encoded = Bytes::from(borsh::to_vec(request).expect("writing to a Vec does not fail"));
+        let answer = repeat_declined(|| self.source.state(encoded.clone()))
+            .await
+            .map_err(Failure::Request)?
+            .ok_or(Failure::NotServed)?;
+
         self.received
             .fetch_add(answer.len() as u64, Ordering::Relaxed);
         SnapshotAnswer::try_from_slice(&answer).map_err(|_| Failure::Unreadable)
     }
 
-    /// Returns the block whose state is served: the one at height `former`, if it still is. Waits for a newer one where it is of
-    /// an epoch before `trusted`, as far as the peer says.
+    /// Returns the unverified served block: the one at `resume_height` if the peer still serves
+    /// that state, and otherwise a newer one.
+    ///
+    /// If the block states an epoch before `trusted_epoch`, waits a while for a newer checkpoint.
     pub(super) async fn head(
         &self,
         spec: &ChainSpec,
-        former: Option<Height>,
-        trusted: Epoch,
+        resume_height: Option<Height>,
+        trusted_epoch: Epoch,
     ) -> Result<RawBlock, Failure> {
-        let (mut wanted, mut attempts) = (former, 1);
+        let mut preferred_height = resume_height;
+        let mut attempts = 1;
         loop {
-            let SnapshotAnswer::Head(head) = self.ask(&SnapshotRequest::Head(wanted)).await? else {
+            let request = SnapshotRequest::Head(preferred_height);
+            let SnapshotAnswer::Head(answer) = self.ask(&request).await? else {
                 return Err(Failure::Unreadable);
             };
-            let head = RawBlock::from(head);
-            let (height, found) = (head.proof.height(), head.epoch(spec));
-            if found >= trusted {
-                return Ok(head);
+
+            let served_block = RawBlock::from(answer);
+            let served_epoch = served_block.epoch(spec);
+            if served_epoch >= trusted_epoch {
+                return Ok(served_block);
             }
-            if attempts == EPOCH_ATTEMPTS {
+            if attempts == MAX_CHECKPOINT_ATTEMPTS {
                 return Err(Failure::Copy(CopyFault::OldEpoch {
-                    height,
-                    found,
-                    trusted,
+                    height: served_block.proof.height(),
+                    found: served_epoch,
+                    trusted: trusted_epoch,
                 }));
             }
-            (wanted, attempts) = (None, attempts + 1);
-            tokio::time::sleep(EPOCH_INTERVAL).await;
+
+            // This state is too old to be accepted, so stop trying to resume its download.
+            preferred_height = None;
+            attempts += 1;
+            tokio::time::sleep(CHECKPOINT_RETRY_INTERVAL).await;
         }
     }
 
-    /// Returns the next blocks that begin epochs; `None` after the last one up to the served block.
+    /// Returns the next blocks above `after` that start epochs, up to `served_height`. Returns
+    /// `None` if there are no more.
     pub(super) async fn epochs(
         &self,
-        head: Height,
+        served_height: Height,
         after: Height,
     ) -> Result<Option<Vec<RawBlock>>, Failure> {
-        let request = SnapshotRequest::Epochs { head, after };
+        let request = SnapshotRequest::Epochs {
+            head: served_height,
+            after,
+        };
         let SnapshotAnswer::Epochs(blocks) = self.ask(&request).await? else {
             return Err(Failure::Unreadable);
         };
-        let blocks: Vec<RawBlock> = blocks.into_iter().map(RawBlock::from).collect();
-        Ok((!blocks.is_empty()).then_some(blocks))
+
+        if blocks.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(blocks.into_iter().map(RawBlock::from).collect()))
     }
 
+    /// Returns up to `count` unverified blocks from `first` on.
     pub(super) async fn blocks(
         &self,
         first: Height,
         count: u32,
     ) -> Result<Vec<SyncBlock>, Failure> {
-        let blocks = repeat_declined(|| self.source.blocks(first, count)).await;
-        let blocks = blocks.map_err(Failure::Request)?;
-        let bytes: usize = blocks.iter().map(|one| one.block.len()).sum();
+        let blocks = repeat_declined(|| self.source.blocks(first, count))
+            .await
+            .map_err(Failure::Request)?;
+
+        let bytes: usize = blocks.iter().map(|fetched| fetched.block.len()).sum();
         self.received.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(blocks)
     }
 
-    pub(super) async fn receipts(&self, block: Height) -> Result<Option<Bytes>, Failure> {
-        let receipts = repeat_declined(|| self.source.receipts(block, 1)).await;
-        Ok(receipts.map_err(Failure::Request)?.pop())
+    /// Returns the unverified receipts of one block, if the peer has them.
+    pub(super) async fn receipts(&self, height: Height) -> Result<Option<Bytes>, Failure> {
+        let mut receipts = repeat_declined(|| self.source.receipts(height, 1))
+            .await
+            .map_err(Failure::Request)?;
+        Ok(receipts.pop())
     }
 
-    /// Checks that the chain of the peer begins with the genesis of this node, if the peer still has its first block. The first
-    /// validators have signed that block, which names the hash of block 0 and so the root of its state.
+    /// Checks that the peer's chain starts from this node's genesis, unless the peer has pruned its
+    /// first block. The genesis validators have signed that block, which commits to the hash of the
+    /// genesis block, and thus to the genesis state root.
     pub(super) async fn check_genesis(&self, spec: &Arc<ChainSpec>) -> Result<(), Failure> {
-        let Some(first) = self.blocks(spec.origin().first_block(), 1).await?.pop() else {
+        let Some(fetched) = self.blocks(spec.origin().first_block(), 1).await?.pop() else {
             return Ok(());
         };
-        let first = RawBlock {
-            records: first.records.into_iter().map(Arc::new).collect(),
-            block: first.block,
-            proof: first.proof,
+        let first_block = RawBlock {
+            records: fetched.records.into_iter().map(Arc::new).collect(),
+            block: fetched.block,
+            proof: fetched.proof,
         };
+
         let mut survey = EpochSurvey::new(Arc::clone(spec));
-        let followed = tokio::task::spawn_blocking(move || survey.follow(&first));
-        followed.await?.map_err(|_| Failure::OtherGenesis)
+        let verify_task = tokio::task::spawn_blocking(move || survey.follow(&first_block));
+        verify_task.await?.map_err(|_| Failure::OtherGenesis)
     }
 }

@@ -3,7 +3,7 @@ use axolotl_common::KeyPair;
 use super::*;
 
 #[test]
-fn the_newest_epoch_is_asked_first_and_then_the_peer_of_the_unfinished_copy() {
+fn peers_are_ordered_by_newest_epoch_and_then_by_having_served_the_interrupted_download() {
     let peer = |seed: u8| KeyPair::from_seed(&[seed; 32]).public();
     let peers = [1, 2, 3, 4].map(peer).to_vec();
     let newer = |key: &PublicKey| Epoch(if *key == peer(3) { 7 } else { 5 });
@@ -15,7 +15,7 @@ fn the_newest_epoch_is_asked_first_and_then_the_peer_of_the_unfinished_copy() {
 }
 
 #[test]
-fn a_peer_that_sends_too_little_for_a_while_is_too_slow() {
+fn a_peer_below_the_minimum_speed_for_a_whole_period_is_too_slow() {
     let begun = Instant::now();
     let mut speed = Speed {
         since: begun,

@@ -265,7 +265,7 @@ async fn blocks_of_the_largest_size_are_fetched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn receipts_come_for_a_range_until_it_ends_or_the_answer_is_full() {
+async fn receipts_are_served_until_the_range_ends_or_the_answer_is_full() {
     let size = |height| if height == 604 { 2 << 20 } else { 600 };
     let chain: Vec<_> = (1..=606).map(|h| block(h, 0, size(h))).collect();
     let full = Node::start(1, Store::new(chain.clone())).await;
@@ -293,7 +293,7 @@ async fn receipts_come_for_a_range_until_it_ends_or_the_answer_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forger_is_cut_off_and_the_honest_chain_is_reached() {
+async fn a_peer_that_forges_blocks_is_banned_and_sync_completes_from_an_honest_peer() {
     let chain: Vec<_> = (1..=1_000).map(|h| block(h, 0, 100)).collect();
     let mut forged = chain.clone();
     for height in 300..=1_000 {
@@ -322,7 +322,7 @@ async fn a_forger_is_cut_off_and_the_honest_chain_is_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_level_follows_when_consensus_stands_still() {
+async fn a_caught_up_node_fetches_new_blocks_that_consensus_does_not_deliver() {
     let chain: Vec<_> = (1..=50).map(|h| block(h, 0, 100)).collect();
     let full = Node::start(1, Store::new(chain[..40].to_vec())).await;
     let late = Node::start(9, Store::new(chain[..38].to_vec())).await;

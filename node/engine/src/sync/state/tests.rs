@@ -58,7 +58,7 @@ fn asked(count: u64) -> (SyncState, RequestId) {
 }
 
 #[test]
-fn a_claim_of_any_height_is_a_claim_and_no_more() {
+fn a_peer_that_reports_the_maximum_height_gets_an_ordinary_request() {
     for claim in [axolotl_common::ids::MAX_HEIGHT, u64::MAX] {
         let mut state = SyncState::new(Height(5));
         state.step(ms(0), Input::Behind(Height(claim)));
@@ -69,7 +69,7 @@ fn a_claim_of_any_height_is_a_claim_and_no_more() {
 }
 
 #[test]
-fn far_behind_it_fetches_from_several_peers_at_once_and_applies_in_order() {
+fn a_node_far_behind_fetches_from_several_peers_at_once_and_applies_in_order() {
     let mut state = SyncState::new(Height(0));
     let mut open = Vec::new();
     for n in 1..=2 {
@@ -105,7 +105,7 @@ fn far_behind_it_fetches_from_several_peers_at_once_and_applies_in_order() {
 }
 
 #[test]
-fn a_few_blocks_behind_it_leaves_consensus_a_moment() {
+fn a_node_a_few_blocks_behind_fetches_only_after_its_tip_has_stalled() {
     let mut state = SyncState::new(Height(10));
     assert!(
         state
@@ -120,7 +120,7 @@ fn a_few_blocks_behind_it_leaves_consensus_a_moment() {
 }
 
 #[test]
-fn a_hint_of_consensus_makes_it_hurry_and_ask_for_statuses() {
+fn a_later_height_seen_by_consensus_triggers_an_early_fetch_and_status_requests() {
     let mut state = SyncState::new(Height(10));
     state.step(ms(0), Input::Claim(peer(1), Height(11)));
     assert!(state.step(ms(50), Input::Behind(Height(14))).is_empty());
@@ -132,7 +132,7 @@ fn a_hint_of_consensus_makes_it_hurry_and_ask_for_statuses() {
 }
 
 #[test]
-fn a_short_answer_is_taken_and_the_rest_asked_for() {
+fn a_partial_answer_is_applied_and_the_remaining_blocks_are_requested() {
     let (mut state, id) = asked(100);
     let actions = state.step(ms(1), Input::Answer(id, blocks(1..=40)));
     let (_, _, from, count) = request(&actions[0]);
@@ -141,7 +141,7 @@ fn a_short_answer_is_taken_and_the_rest_asked_for() {
 }
 
 #[test]
-fn a_peer_that_lacks_what_it_claims_rests_and_is_charged() {
+fn a_peer_that_lacks_the_blocks_it_reported_is_charged_and_put_in_backoff() {
     let (mut state, id) = asked(100);
     let actions = state.step(ms(0), Input::Answer(id, Vec::new()));
     assert_eq!(actions, [Action::Charge(peer(1), Fault::Unanswered)]);
@@ -156,7 +156,7 @@ fn a_peer_that_lacks_what_it_claims_rests_and_is_charged() {
 }
 
 #[test]
-fn wrong_heights_are_refused_whole() {
+fn an_answer_with_wrong_heights_is_discarded_and_its_peer_is_charged() {
     for wrong in [
         blocks(2..=101),
         blocks(1..=101),
@@ -181,7 +181,7 @@ fn a_silent_peer_is_replaced_and_its_late_answer_ignored() {
 }
 
 #[test]
-fn a_peer_that_goes_is_replaced() {
+fn the_request_to_a_disconnected_peer_is_sent_to_another_peer() {
     let (mut state, _) = asked(100);
     state.step(ms(0), Input::Claim(peer(2), Height(100)));
     let actions = state.step(ms(1), Input::Gone(peer(1)));
@@ -190,7 +190,7 @@ fn a_peer_that_goes_is_replaced() {
 }
 
 #[test]
-fn a_refused_block_costs_its_giver_and_is_asked_of_another() {
+fn an_invalid_block_is_charged_to_its_sender_and_requested_from_another_peer() {
     let (mut state, id) = asked(100);
     state.step(ms(0), Input::Answer(id, blocks(1..=100)));
     state.step(ms(0), Input::Claim(peer(2), Height(100)));
@@ -205,7 +205,7 @@ fn a_refused_block_costs_its_giver_and_is_asked_of_another() {
 }
 
 #[test]
-fn what_consensus_commits_is_not_applied_again() {
+fn blocks_that_consensus_has_committed_are_not_applied_again() {
     let (mut state, id) = asked(100);
     state.step(ms(0), Input::Committed(Height(60)));
     let actions = state.step(ms(1), Input::Answer(id, blocks(1..=100)));
@@ -226,13 +226,13 @@ fn what_consensus_commits_is_not_applied_again() {
 }
 
 #[test]
-fn alone_it_is_not_caught_up() {
+fn a_node_without_peers_is_not_caught_up() {
     let state = SyncState::new(Height(5));
     assert!(!state.status(ms(0)).caught_up());
 }
 
 #[test]
-fn big_blocks_are_not_hoarded() {
+fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
     let mut state = SyncState::new(Height(0));
     let mut open: VecDeque<_> = VecDeque::new();
     for n in 1..=8 {
@@ -251,7 +251,7 @@ fn big_blocks_are_not_hoarded() {
 }
 
 #[test]
-fn refused_batches_do_not_raise_the_bound_on_bytes() {
+fn rejected_batches_make_the_buffer_exceed_its_limit_by_at_most_one_answer() {
     let mut state = SyncState::new(Height(0));
     let claims = (1..=40).flat_map(|n| state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
     let mut actions: Vec<_> = claims.collect();
@@ -409,7 +409,7 @@ proptest! {
     /// Whatever the others do, and in whatever order things happen, the node ends at the head of the
     /// best honest peer; on the way nothing grows beyond its bound and no honest peer is charged.
     #[test]
-    fn it_ends_at_the_best_honest_head(
+    fn sync_reaches_the_highest_honest_head_despite_faulty_peers(
         others in prop::collection::vec((kinds(), 0..2_000u64), 0..6),
         head in 1..1_500u64,
         choices in prop::collection::vec((0..8usize, any::<usize>(), 0..200u64), 200),
@@ -471,7 +471,7 @@ proptest! {
 }
 
 #[test]
-fn blocks_are_asked_of_peers_that_hold_them() {
+fn blocks_are_not_requested_from_a_peer_that_has_pruned_them() {
     let mut state = SyncState::new(Height(0));
     let actions = state.step(ms(0), Input::Claim(peer(1), Height(0)));
     assert!(actions.is_empty());
@@ -498,7 +498,7 @@ fn copied(tip: Option<u64>, failed: &[PublicKey]) -> Input {
 }
 
 #[test]
-fn a_peer_whose_state_cannot_be_copied_is_asked_after_others() {
+fn a_peer_that_failed_state_sync_is_avoided_for_the_next_block_request() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
     state.step(ms(10), Input::Claim(peer(2), Height(5_000)));
     let actions = state.step(ms(1_000), copied(Some(4_900), &[peer(1)]));
@@ -507,7 +507,7 @@ fn a_peer_whose_state_cannot_be_copied_is_asked_after_others() {
 }
 
 #[test]
-fn far_behind_it_copies_the_state_of_a_peer() {
+fn state_sync_starts_at_the_lag_threshold_of_each_sync_mode() {
     for (mode, tip, claim, copies) in [
         (SyncMode::Auto, 0, 999, false),
         (SyncMode::Auto, 0, 1_000, true),
@@ -565,7 +565,7 @@ fn executed(state: &mut SyncState, gas: &[u64], served: Option<u64>) -> usize {
 const BUSY: u64 = 240 * 21_000;
 
 #[test]
-fn a_new_node_does_not_execute_a_short_chain_of_busy_blocks() {
+fn a_new_node_uses_state_sync_on_a_short_chain_whose_blocks_use_much_gas() {
     let after_rest = [[0; 256].as_slice(), &[BUSY; 244]].concat();
     for (mode, tip, gas, served, expected) in [
         (SyncMode::Auto, 0, &[BUSY; 500][..], Some(498), 2),
@@ -602,14 +602,14 @@ proptest! {
 }
 
 #[test]
-fn a_node_that_has_caught_up_once_is_not_new() {
+fn a_node_that_has_caught_up_once_executes_heavy_blocks_instead_of_using_state_sync() {
     let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
     assert_eq!(executed(&mut state, &[BUSY; 10], Some(9)), 10);
     assert_eq!(executed(&mut state, &[BUSY; 500], Some(498)), 490);
 }
 
 #[test]
-fn above_the_copied_state_it_fetches_blocks() {
+fn after_state_sync_the_blocks_above_the_new_state_are_fetched() {
     for mode in [SyncMode::Auto, SyncMode::Snapshot] {
         let (mut state, _) = claimed(mode, 0, 5_000);
         assert_eq!(state.step(ms(100), Input::Tick), [], "no blocks meanwhile");
@@ -622,7 +622,7 @@ fn above_the_copied_state_it_fetches_blocks() {
 }
 
 #[test]
-fn without_a_state_it_asks_the_other_peers_and_then_fetches_blocks_for_a_while() {
+fn after_state_sync_fails_with_every_peer_blocks_are_fetched_until_the_next_retry() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
     let actions = state.step(ms(10), Input::Claim(peer(2), Height(5_000)));
     assert_eq!(actions, [], "one copy at a time");
@@ -646,7 +646,7 @@ fn without_a_state_it_asks_the_other_peers_and_then_fetches_blocks_for_a_while()
 }
 
 #[test]
-fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
+fn state_sync_starts_if_all_peers_have_pruned_the_next_block_except_in_full_mode() {
     for mode in [SyncMode::Auto, SyncMode::Full] {
         let mut state = SyncState::new(Height(0)).copying(mode, Origin::ZERO);
         state.step(ms(0), Input::Claim(peer(1), Height(0)));
@@ -664,7 +664,7 @@ fn blocks_that_no_peer_has_any_more_are_replaced_by_a_state() {
 }
 
 #[test]
-fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_block_before() {
+fn a_node_without_a_state_retries_state_sync_at_any_lag_and_fetches_no_blocks() {
     let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
     state.note_state(true);
     assert!(state.status(ms(0)).syncing, "with nobody to ask, too");
@@ -684,7 +684,7 @@ fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_b
 }
 
 #[test]
-fn sync_rests_only_while_no_block_is_missing() {
+fn sync_is_idle_only_while_no_block_is_missing() {
     let mut state = SyncState::new(Height(5));
     for (input, rests) in [
         (Input::Claim(peer(1), Height(5)), true),

@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_transaction_that_waits_for_a_lower_base_fee_is_work() {
+async fn a_transaction_that_waits_for_a_lower_base_fee_counts_as_pending_work() {
     let mut bench = Bench::with_base_fee(50_000_000_000).await;
     let runner = &mut bench.runner;
     runner.check_work().await.unwrap();

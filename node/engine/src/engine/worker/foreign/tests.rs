@@ -97,7 +97,7 @@ fn apply(worker: &mut Worker, blocks: &[SyncBlock]) -> Result<Height, ApplyError
 }
 
 #[test]
-fn a_joiner_crosses_epochs_that_began_with_a_recovery() {
+fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
     let dir = tempfile::tempdir().unwrap();
     let chain = eventful(&dir.path().join("chain"));
     let blocks = sync_blocks(&chain, 1);
@@ -139,7 +139,7 @@ fn a_joiner_crosses_epochs_that_began_with_a_recovery() {
 }
 
 #[test]
-fn after_an_adoption_the_pool_checks_every_sender() {
+fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     let dir = tempfile::tempdir().unwrap();
     let peer = open_four(&dir.path().join("peer"), StorageOptions::default());
     grow_by(&peer, 20, &[1, 2, 3]);
@@ -182,7 +182,7 @@ fn after_an_adoption_the_pool_checks_every_sender() {
 type Spoil = fn(&mut SyncBlock);
 
 #[test]
-fn a_false_record_on_the_way_costs_its_giver_only() {
+fn an_invalid_record_from_sync_is_blamed_on_the_peer_and_an_honest_peer_can_continue() {
     let dir = tempfile::tempdir().unwrap();
     let chain = eventful(&dir.path().join("chain"));
     let blocks = sync_blocks(&chain, 1);
@@ -251,7 +251,7 @@ fn a_false_record_on_the_way_costs_its_giver_only() {
 }
 
 #[test]
-fn a_record_is_taken_and_reported_as_a_new_head() {
+fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let (mut worker, mut answers) = joiner(dir.path());
     grow_by(&worker.chain, 3, &[1, 2, 3]);
@@ -301,7 +301,7 @@ fn worker_of(chain: Chain) -> Worker {
 }
 
 #[test]
-fn a_draft_is_staged_by_the_worker() {
+fn a_staged_draft_is_not_replaced_under_a_lower_ballot() {
     let dir = tempfile::tempdir().unwrap();
     let (mut worker, _answers) = joiner(dir.path());
     grow_by(&worker.chain, 3, &[1, 2, 3]);

@@ -6,7 +6,7 @@ use super::*;
 use crate::test_chain::{Call, spec, validator};
 
 #[test]
-fn only_its_own_cost_sets_a_transaction_aside() {
+fn a_heavy_transaction_is_set_aside_for_its_own_cost_but_not_for_a_slow_machine() {
     let (none, ample) = (Duration::ZERO, Duration::from_secs(600));
     let (at_cap, above_cap) = (TRANSACTION_GAS_CAP, TRANSACTION_GAS_CAP + 1);
     for (what, gas, timeout, cpu_time, is_included, is_kept) in [

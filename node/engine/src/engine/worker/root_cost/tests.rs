@@ -12,7 +12,7 @@ fn the_estimate_settles_at_the_measured_cost_within_its_bounds() {
 }
 
 #[test]
-fn one_stall_raises_the_estimate_little_and_lasting_slowness_fully() {
+fn one_slow_block_raises_the_estimate_slightly_and_many_raise_it_to_near_its_maximum() {
     let (us, stall) = (Duration::from_micros, Duration::from_secs(5));
     let mut cost = RootCost(us(40));
     cost.record(MIN_SAMPLE_KEYS - 1, stall);
